@@ -6,8 +6,8 @@ makes a job, `control` provides a fleet for it, and `steering` and `groups` act 
 
 from codeconvoy.orchestrator.client.asynchronous import AsyncClient
 from codeconvoy.orchestrator.client.synchronous import Client
-from codeconvoy.orchestrator.views.jobs.goals import GoalState
 from codeconvoy.orchestrator.views.jobs.job_report import GoalReport, JobEvent, JobReport, OpenQuestion
+from codeconvoy.orchestrator.views.jobs.public_states import GoalState
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.job_facts import JobStatus

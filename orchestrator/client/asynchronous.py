@@ -4,9 +4,11 @@ import asyncio
 import logging
 import os
 from collections.abc import AsyncGenerator, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from pathlib import Path
 from typing import Unpack
+
+from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.actions.cancel import Stopped
@@ -20,10 +22,11 @@ from codeconvoy.orchestrator.fleet.settings import find_data, load_settings
 from codeconvoy.orchestrator.hosting.local.reservations import OnNote
 from codeconvoy.orchestrator.views.history.history import Causes, causes_of, locate
 from codeconvoy.orchestrator.views.jobs.job_report import JobEvent, JobReport, events_between, report_of
-from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, read_job_views
+from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, with_absent_roles
 from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job
+from codeconvoy.orchestrator.views.results.inbox import read_with_results
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
-from codeconvoy.orchestrator.views.results.job_step import read_step
+from codeconvoy.orchestrator.views.results.job_step import read_ended_result, step_of
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.options.table import JobOptions
 from codeconvoy.schemas.parts.attachments import Attachable
@@ -85,8 +88,9 @@ class AsyncClient:
         if not self._control.may_have_jobs:
             return []
         async with self._control.visit() as visit:
-            views = await read_job_views(visit.fleet, await visit.fleet.jobs().jobs())
-            return [report_of(view, visit.fleet.now()) for view in views]
+            jobs = await visit.fleet.jobs().jobs()
+            listed = await read_with_results(visit.fleet, jobs, jobs)
+            return [report_of(view, visit.fleet.now(), inbox=inbox) for view, inbox in listed]
 
     async def status(self, job: str) -> JobReport:
         """Return the present state of a job."""
@@ -206,8 +210,12 @@ class AsyncClient:
         return (await self._control.steer(steer)).job_id
 
     async def _report(self, fleet: Fleet, view: JobView, *, has_workers: bool = True) -> JobReport:
-        step = await read_step(fleet, view, self._directory, has_workers=has_workers)
-        return report_of(view, fleet.now(), step)
+        staffed = view
+        if fleet.is_standing and not view.job.ended:
+            with suppress(RedisError):  # a wait outlasts an outage
+                staffed = await with_absent_roles(fleet, view)
+        inbox = await read_ended_result(fleet, view.job, self._directory)
+        return report_of(view, fleet.now(), step_of(staffed, inbox, has_workers=has_workers), inbox)
 
     async def _reports(self, wanted: str, seconds: float | None = None) -> AsyncGenerator[JobReport]:
         """Yield a job, and again after each change, until it has ended or the time has passed."""

@@ -9,9 +9,11 @@ from typing import Any
 
 import msgspec
 
-from codeconvoy.orchestrator.views.jobs.goals import NOT_PUBLISHED, GoalView, ResultState, goals_of
+from codeconvoy.orchestrator.views.jobs.attempts import attempts_of
+from codeconvoy.orchestrator.views.jobs.goals import NOT_PUBLISHED, GoalStatus, GoalView
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.jobs.plan import has_plan
+from codeconvoy.orchestrator.views.jobs.public_states import result_state_of
 from codeconvoy.orchestrator.views.needs_person.person_requests import (
     PersonRequest,
     request_of_pilot,
@@ -111,7 +113,7 @@ def _updates_of_plan(before: JobState, job: JobState, spec: JobSpec) -> Iterator
 
 def _updates_of_end(job: JobState, spec: JobSpec) -> Iterator[JobUpdate]:
     view = JobView(job)
-    goals = goals_of(view)
+    goals = attempts_of(view)
     *earlier, last = _pages(_outcome(job, goal) for goal in goals)
     for number, page in enumerate(earlier):
         yield GoalsListed(**_common_fields(job, spec, f"goals/{number}"), goals=page)
@@ -154,15 +156,15 @@ def _news_in(report: PullReport) -> tuple[PullOutcome | None, str, str]:
 
 
 def _outcome(job: JobState, goal: GoalView) -> GoalOutcome:
-    if goal.result is ResultState.READY and not _is_published(job, goal):
-        goal = goal.standing_as(ResultState.STOPPED, NOT_PUBLISHED)
+    if goal.status is GoalStatus.READY and not _is_published(job, goal):
+        goal = goal.with_status(GoalStatus.STOPPED, NOT_PUBLISHED)
     name = goal.authors[0].state.name if goal.authors else ""
     return GoalOutcome(
         id=goal.goal_id,
         task_id=goal.task_id,
         name=name,
         title=goal.title[:MAX_LINE_CHARS],
-        state=goal.state_for_programs,
+        state=result_state_of(goal),
         detail=goal.phrase[:MAX_LINE_CHARS],
         report=goal.report,
         blocker=goal.blocker,

@@ -1,11 +1,12 @@
 """Names jobs and tasks by what they are about."""
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.schemas.job.branch.carrying import describe_lacking
 from codeconvoy.schemas.job.life_cycle.ending import count_carried, count_of_done, describe_undone_units
+from codeconvoy.schemas.job.life_cycle.outcome import requested_units
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, Unit
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -44,21 +45,36 @@ _TITLES = {
 }
 
 
-def reason_of(job: JobState, count: str | None = None) -> str:
+def reason_of(job: JobState, count: str | None = None, listed: Collection[str] = ()) -> str:
     """Return why a job has ended, with goals named by their text: no view shows their numbers.
 
     `count` replaces the count that was recorded at the job's end, which an undo or a retry outdates.
+    `listed` has the ids of the units whose end the caller shows in another place.
     """
     reason = job.reason
     # The goals of a failed update may not have reached the result branch.
     if job.closing.remarks is not None and (job.status is JobStatus.SUCCEEDED or not job.purpose.is_update):
-        reason = "; ".join((_summary_of_goals(job, count), *job.closing.remarks)).lstrip(",; ")
+        reason = "; ".join((_summary_of_goals(job, count, listed), *job.closing.remarks)).lstrip(",; ")
     if job.spec is not None and (recorded := describe_lacking(Step(job))):
         return reason.replace(recorded, describe_lacking(Step(job), title_of))
     return reason
 
 
-def _summary_of_goals(job: JobState, count: str | None) -> str:
+def reason_for_programs(job: JobState) -> str:
+    """Return the recorded reason of a job, without the unfinished goals that the user has dropped."""
+    if job.closing.remarks is None or job.purpose.is_update or not (dropped := _dropped_units(job)):
+        return job.reason
+    summary = count_of_done(job, dropped) + describe_undone_units(job, left_out=dropped)
+    return "; ".join((summary, *job.closing.remarks))
+
+
+def _dropped_units(job: JobState) -> set[str]:
+    """Return the units that no count of goals includes. If all were dropped, the reason keeps them."""
+    dropped = {state.unit for state in job.tasks.values() if state.is_dropped}
+    return dropped if any(unit.unit_id not in dropped for unit in requested_units(job)) else set()
+
+
+def _summary_of_goals(job: JobState, count: str | None, listed: Collection[str]) -> str:
     if job.spec is not None and job.purpose.is_update:
         # The recorded words sound as if the user's branch had changed.
         return f"{counted(count_carried(job), 'goal')} updated on the result branch to fit {job.spec.ref}"
@@ -68,9 +84,21 @@ def _summary_of_goals(job: JobState, count: str | None) -> str:
             return unit.unit_id
         return f"“{subject_of(job.tasks[unit.authors[0]].task)}”"
 
+    dropped = _dropped_units(job)
     if count is None:
-        count = count_of_done(job)
-    return count + describe_undone_units(job, name_of)
+        count = count_of_done(job, dropped)
+    return count + describe_undone_units(job, name_of, {*dropped, *listed})
+
+
+def relation_of(job: JobState) -> str:
+    """Return what a job is to the one that it continues. The retry of a goal is a follow-up without news."""
+    if job.purpose.is_update:
+        return "Update"
+    if job.spec is None or not job.purpose.is_continuation:
+        return "Further goals"
+    tasks = job.spec.retry.tasks
+    unread = (message for task in tasks for message in task.messages if message.number > task.delivered)
+    return "Follow-up" if job.purpose.is_follow_up and any(message.by for message in unread) else "Retry"
 
 
 def reply_command(state: TaskState) -> str:

@@ -17,7 +17,7 @@ from codeconvoy.orchestrator.admin.migration.record_plan import MigrationSummary
 from codeconvoy.orchestrator.admin.operations import findings as doctor_findings
 from codeconvoy.orchestrator.admin.operations import rebuild, rights
 from codeconvoy.orchestrator.views.groups.group import GroupView, TargetRow
-from codeconvoy.orchestrator.views.jobs import campaign, goals, plan
+from codeconvoy.orchestrator.views.jobs import campaign, plan, public_states
 from codeconvoy.orchestrator.views.needs_person import decisions
 from codeconvoy.orchestrator.views.needs_person.conflict_sides import Side
 from codeconvoy.orchestrator.views.pull_requests import pull_status
@@ -100,7 +100,10 @@ class Job(Shape):
     submitted_at: int = "The time of the submission."
     updated_at: int = "The time of the job's latest record."
     elapsed_seconds: float = "The time from the submission to the end, or to now."
-    units: dict[state.Stage, int] = "The number of goals or files in each stage, such as `review` or `done`."
+    units: dict[state.Stage | Literal["given_up"], int] = (
+        "The number of goals or files in each stage, such as `review` or `done`. `given_up` counts the "
+        "unfinished ones that a user has stopped or dropped, or that a planner has withdrawn."
+    )
     tasks: dict[str, dict[TaskStatus, int]] = "The number of tasks, by role and then by status."
     skipped: list[SkippedFile] = "The files that the job names but can't edit."
     conflicts: dict[str, events.Strategy] = "The strategy at work on each open conflict, by file or goal."
@@ -651,7 +654,7 @@ class ResultGoal(Goal):
     job_id: str = "The last job that has worked on it."
 
 
-class ResultState(Shape, source=goals.ResultState):
+class ResultState(Shape, source=public_states.ResultState):
     """What a goal means for your branch."""
 
 

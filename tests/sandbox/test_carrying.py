@@ -216,14 +216,14 @@ def test_the_inbox_shows_each_goal_once_under_its_id_until_it_is_applied(repo, j
         jobs.wait(jobs.memory.settle())
         inbox = jobs.wait(read_inbox(jobs.fleet, repo))
         assert {goal.title: goal.goal_id for goal in inbox.goals} == goal_ids(first)
-        return [goal.state for goal in inbox.goals], agreed_command(jobs, inbox)
+        return [goal.status for goal in inbox.goals], agreed_command(jobs, inbox)
 
     first = jobs.run("sign bob", "write b")
     sign(repo)
-    assert shown() == (["conflicts", "ready"], "convoy update")
+    assert shown() == (["in conflict", "ready"], "convoy update")
     coder.gives_up = True
     jobs.update(first)
-    assert shown() == (["stopped", "ready"], "convoy update")
+    assert shown() == (["failed", "ready"], "convoy update")
     coder.gives_up = False
     jobs.update(first)
     assert shown() == (["ready", "ready"], "convoy apply")

@@ -313,7 +313,7 @@ def test_a_goal_is_dropped_after_an_update_and_the_rest_is_applied(jobs, agent, 
     files = texts_of(jobs.repo, "main")
     assert ("bob" in files["list"], "b" in files) == (undone != "sign bob", undone != "write b")
     assert files["a.call"] == files["api"]
-    assert {goal.title: goal.state for goal in inbox_of(jobs).history}[undone] == "dropped"
+    assert {goal.title: goal.status for goal in inbox_of(jobs).history}[undone] == "dropped"
 
 
 def test_a_goal_that_is_picked_after_an_update_counts_as_applied(jobs):
@@ -322,7 +322,7 @@ def test_a_goal_that_is_picked_after_an_update_counts_as_applied(jobs):
     commit(jobs.repo, SIGNED)
     jobs.update(last)
     git(jobs.repo, "cherry-pick", picked.published.commit)
-    assert [goal.state for goal in inbox_of(jobs).history] == ["applied", "ready"]
+    assert [goal.status for goal in inbox_of(jobs).history] == ["applied", "ready"]
     git(jobs.repo, "revert", "--no-edit", "HEAD")
     jobs.run("write c", **NAMED)
     jobs.apply_as_advised()

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.views.jobs.goals import ResultState
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox
 from codeconvoy.schemas.ids import sha256
 from codeconvoy.schemas.job_spec import JobSpec
@@ -17,7 +17,7 @@ def keep_memory(inbox: BranchInbox | None) -> tuple[str, ...]:
     if inbox is None or not inbox.is_local:
         return ()
     folder = memory_folder(Path(inbox.repository))
-    reports = (goal.view.report for goal in inbox.history if goal.state is ResultState.APPLIED)
+    reports = (goal.report for goal in inbox.history if goal.status is GoalStatus.APPLIED)
     notes = _select_new(folder, reports)
     try:
         for receipt, (name, text) in notes.items():

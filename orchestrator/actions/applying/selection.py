@@ -22,14 +22,13 @@ from codeconvoy.orchestrator.actions.applying.plan import ApplyPlan
 from codeconvoy.orchestrator.actions.applying.record_applied import record_applied
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.views.jobs.goals import ResultState
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.orchestrator.views.results.branch_result import has_own_pull
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import JobChanges
 from codeconvoy.orchestrator.views.results.landed_sets import refuse_part
 from codeconvoy.orchestrator.views.results.remote_results import fetch_quietly
-from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.results.summary import list_unread_meetings
 from codeconvoy.orchestrator.views.results.whole_result import WholeResult, read_whole_result, whole_result_of
 from codeconvoy.orchestrator.views.titles import short_goal
@@ -151,7 +150,7 @@ async def _prepare_job(fleet: Fleet, job: JobState, directory: Path, squash: boo
     return replace(pending, later_work=_describe_later_work(elsewhere))
 
 
-def _describe_later_work(goals: Sequence[InboxGoal]) -> tuple[str, ...]:
+def _describe_later_work(goals: Sequence[GoalView]) -> tuple[str, ...]:
     return tuple(
         f"Later work on “{goal.title}” is not included: convoy apply {goal.jobs[-1].job_id[:SHORT_ID]}"
         for goal in goals
@@ -177,7 +176,7 @@ async def prepare_goal(
         again = await _prepare_again(fleet, inbox, goal, directory)
         if not (is_pending and await asyncio.to_thread(lambda: again.has_own_edits)):
             return again
-    if goal.state is ResultState.DROPPED:
+    if goal.status is GoalStatus.DROPPED:
         command = f"convoy retry {short}" if _can_retry(inbox, goal) else f'convoy tell {short} "…"'
         raise BadInput("job", f"“{goal.title}” was dropped", f"To get it after all: {command}")
     if not is_pending:
@@ -185,20 +184,20 @@ async def prepare_goal(
             (task for job in goal.jobs for task in job.tasks.values() if task.task.goal_id == goal.goal_id),
             "apply",
         )
-        reason = f"“{goal.title}” has no finished work to apply: {goal.detail}"
+        reason = f"“{goal.title}” has no finished work to apply: {goal.phrase}"
         raise BadInput("job", reason, "`convoy status` names the next step")
     return await _prepare_alone(fleet, inbox, goal, directory, squash)
 
 
-def _can_retry(inbox: BranchInbox, goal: InboxGoal) -> bool:
+def _can_retry(inbox: BranchInbox, goal: GoalView) -> bool:
     """Return whether `convoy retry` restores a dropped goal, or continues its unfinished work."""
     if drop := inbox.find_drop(goal):
         return not drop.obstacle
-    return any(author.state.status.is_unfinished for author in goal.view.authors)
+    return any(author.state.status.is_unfinished for author in goal.authors)
 
 
 async def _prepare_alone(
-    fleet: Fleet, inbox: BranchInbox, goal: InboxGoal, directory: Path, squash: bool
+    fleet: Fleet, inbox: BranchInbox, goal: GoalView, directory: Path, squash: bool
 ) -> PendingApply:
     """Plan the merge of the whole result, and reduce it to the commits of one goal."""
     whole = await whole_result_of(fleet, inbox, goal.jobs[-1])
@@ -222,7 +221,7 @@ async def _prepare_alone(
     return replace(pending, plan=plan, notes=(), title=goal.title, can_reorder=inbox.can_reorder(goal))
 
 
-async def _prepare_again(fleet: Fleet, inbox: BranchInbox, goal: InboxGoal, directory: Path) -> PendingApply:
+async def _prepare_again(fleet: Fleet, inbox: BranchInbox, goal: GoalView, directory: Path) -> PendingApply:
     """Plan one commit with all that was ever applied of a goal."""
     applied = inbox.applied_changes(goal.goal_id)
     last = applied[-1][0]

@@ -3,9 +3,8 @@
 from collections.abc import Iterator, Mapping, Sequence, Set
 
 from codeconvoy.orchestrator.admin.pruning.plan import PruneHold, PruneSubject, SubjectKind
-from codeconvoy.orchestrator.views.jobs.goals import ResultState
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
-from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.schemas.group.life import TargetStep, plan_group
 from codeconvoy.schemas.group.record import GroupMember, GroupTarget, JobGroup, member_of, ticket_digest
 from codeconvoy.schemas.group.states import TargetState
@@ -33,10 +32,10 @@ def hold_of_job(job: JobState) -> PruneHold | None:
     return None
 
 
-def pending_goals(inbox: BranchInbox, now: int) -> Iterator[InboxGoal]:
+def pending_goals(inbox: BranchInbox, now: int) -> Iterator[GoalView]:
     """Yield the goals with work that the user's branch lacks, or that can be continued."""
     for goal in inbox.history:
-        is_pending = goal.state.is_pending
+        is_pending = goal.status.is_pending
         if _has_expired(goal, now):
             ledger = inbox.workspaces.get(goal.workspace)
             is_pending = ledger is not None and bool(ledger.pending)
@@ -44,17 +43,17 @@ def pending_goals(inbox: BranchInbox, now: int) -> Iterator[InboxGoal]:
             yield goal
 
 
-def _has_expired(goal: InboxGoal, now: int) -> bool:
-    return goal.state is ResultState.STOPPED and now - goal.jobs[-1].updated_at > DRAFT_MS
+def _has_expired(goal: GoalView, now: int) -> bool:
+    return goal.status.is_stopped and now - goal.jobs[-1].updated_at > DRAFT_MS
 
 
-def has_only_landed_work(goal: InboxGoal, now: int) -> bool:
+def has_only_landed_work(goal: GoalView, now: int) -> bool:
     """Return whether a pending goal has no draft or proposal besides the changes in its workspace."""
-    is_finished_work = goal.state in (ResultState.READY, ResultState.CONFLICTS) or not goal.state.is_pending
+    is_finished_work = goal.status in (GoalStatus.READY, GoalStatus.CONFLICTS) or not goal.status.is_pending
     return is_finished_work or _has_expired(goal, now)
 
 
-def hold_of_goal(goal: InboxGoal, unreachable_workspaces: Set[str]) -> PruneHold:
+def hold_of_goal(goal: GoalView, unreachable_workspaces: Set[str]) -> PruneHold:
     if not goal.awaits_apply:
         return PruneHold.STOPPED_GOAL
     if goal.workspace in unreachable_workspaces:

@@ -20,9 +20,9 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import reader_of
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.submissions import SUBMISSIONS
+from codeconvoy.orchestrator.views.jobs.goals import GoalView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import read_group_pulls
 from codeconvoy.orchestrator.views.results.inbox import read_inboxes
-from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.consumers.detector.answers import DETECTOR
@@ -53,7 +53,7 @@ class FleetSurvey:
         self.log = reader_of(fleet)
         self.before = before
         self.jobs: dict[str, JobState] = {}
-        self.pending: dict[str, InboxGoal] = {}
+        self.pending: dict[str, GoalView] = {}
         """A pending goal of each job that has one."""
         self.branches: dict[str, str] = {}
         """The result branch of each workspace."""

@@ -27,10 +27,9 @@ from codeconvoy.orchestrator.ui.board.visit import PageView
 from codeconvoy.orchestrator.views import titles
 from codeconvoy.orchestrator.views.jobs.cost import budget_parts, cost_of
 from codeconvoy.orchestrator.views.jobs.gate import describe_passing
-from codeconvoy.orchestrator.views.jobs.goals import progress
+from codeconvoy.orchestrator.views.jobs.goals import most_urgent, progress
 from codeconvoy.orchestrator.views.jobs.plan import describe_revision, plan_of
 from codeconvoy.orchestrator.views.results.read_first import count_points
-from codeconvoy.orchestrator.views.results.result_goals import most_urgent
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.plan_outline import describe_step
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -147,7 +146,7 @@ class Renderer:
             *(ago, text.short_duration, text.terminal_text, text.money),
             *(counted, dollars, budget_parts, cost_of, short_form, describe_findings, kind_of),
             *(titles.first_line, title_of, titles.task_title, titles.job_title, last_cause),
-            *(titles.repository_title, titles.quoted_titles, most_urgent, count_points),
+            *(titles.repository_title, titles.quoted_titles, titles.relation_of, most_urgent, count_points),
             *(
                 gather_files,
                 open_command,

@@ -64,7 +64,7 @@ def show_results(*, has_workers: bool) -> str:
 
 async def _read_summary(fleet: Fleet, inbox: BranchInbox) -> Summary:
     summary = summarize_result(inbox, now_ms())
-    if not inbox.to_apply or inbox.part_with(inbox.result_job) is not inbox:  # no one diff has all goals
+    if not inbox.to_apply:  # the code that reads diffs is slow to load
         return summary
     return await with_diff_size(fleet, summary, inbox)
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import NoReturn
 
 import typer
+from msgspec import structs
 
 from codeconvoy.orchestrator.client.pull_watch import CiState, read_ci
 from codeconvoy.orchestrator.fleet.fleet import Fleet, now_ms
@@ -29,8 +30,13 @@ from codeconvoy.orchestrator.ui.cli.connecting import read_fleet, terminal_contr
 from codeconvoy.orchestrator.ui.cli.interrupts import interruptible
 from codeconvoy.orchestrator.ui.cli.notifications import Notifier
 from codeconvoy.orchestrator.ui.cli.pulls.watching import ending_line, wait_for_ci
-from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import brief_summary, is_worth_review
+from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import (
+    RESERVED_LINES,
+    brief_summary,
+    is_worth_review,
+)
 from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH, named_row, printable
+from codeconvoy.orchestrator.ui.cli.terminal.inbox import inbox_lines
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import (
     everyday_events,
     lasting_notices,
@@ -39,16 +45,17 @@ from codeconvoy.orchestrator.ui.cli.terminal.job_events import (
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
 from codeconvoy.orchestrator.ui.cli.terminal.result_summary import REVIEW_COMMAND, summary_lines
 from codeconvoy.orchestrator.ui.cli.terminal.screen import status_text
-from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
+from codeconvoy.orchestrator.ui.cli.terminal.summary import job_rows
 from codeconvoy.orchestrator.views.jobs.as_json import gate_json, job_json
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, with_absent_roles
 from codeconvoy.orchestrator.views.lookup import ID_LENGTH, POLL_SECONDS, SETTLE_SECONDS, find_job
+from codeconvoy.orchestrator.views.pull_requests.pull_status import asks_for_ci
 from codeconvoy.orchestrator.views.results.diff_size import with_diff_size
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_result import read_job_diff
 from codeconvoy.orchestrator.views.results.job_step import read_ended_result, step_of
 from codeconvoy.orchestrator.views.results.left_work import draft_commands
-from codeconvoy.orchestrator.views.results.summary import summarize_job
+from codeconvoy.orchestrator.views.results.summary import summarize_job, summarize_result
 from codeconvoy.orchestrator.views.tasks.waiting import normal_wait
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.errors import ConvoyError, Unavailable
@@ -116,7 +123,8 @@ async def show_to_end(
 
     A new job `is_joined` if this command has not submitted it, so that its first events may be old.
     A caller that `has_own_summary` gets one only if the job does not succeed. A live view that
-    `shows_branch` may stay after the job's end, as `follow_branch` decides.
+    `shows_branch` may stay after the job's end, as `follow_branch` decides. The user can retry,
+    drop and add goals there, so the job is then returned with the status of all that work.
 
     Raises:
         typer.Exit: the user has detached, and the job goes on.
@@ -162,10 +170,25 @@ async def show_to_end(
     if output is Output.JSON:
         await print_watched_job(fleet, ended)
     await notifier.finish()
-    if output is Output.TEXT and not (has_own_summary and ended.status is JobStatus.SUCCEEDED):
-        is_planned = bool(ended.planning.turn_count)
-        await _print_summary(fleet, ended, live, is_brief=live is not None or (is_planned and not is_verbose))
-    return ended
+    if output is Output.JSON or (has_own_summary and ended.status is JobStatus.SUCCEEDED):
+        return ended
+    has_shown_branch = shows_branch and live is not None and live.has_content.is_set()
+    is_brief = live is not None or (bool(ended.planning.turn_count) and not is_verbose)
+    return await print_end(fleet, ended, live, has_shown_branch=has_shown_branch, is_brief=is_brief)
+
+
+async def print_end(
+    fleet: Fleet, ended: JobState, live: LiveView | None, *, has_shown_branch: bool, is_brief: bool
+) -> JobState:
+    """Sum up what a watch has shown, and return the job with the status of that."""
+    inbox = await read_ended_result(fleet, ended, Path.cwd())
+    # A pull request's verdict is that of CI, which the caller waits for.
+    shown = inbox.seen_from(ended) if inbox and has_shown_branch and not asks_for_ci(ended) else None
+    if shown is not None and shown.job.job_id != ended.job_id:
+        await _print_result(fleet, shown)
+    else:
+        await _print_summary(fleet, ended, inbox, live, is_brief=is_brief)
+    return ended if shown is None else structs.replace(ended, status=shown.status_since(ended))
 
 
 def _live_view(fleet: Fleet) -> AbstractAsyncContextManager[LiveView]:
@@ -186,12 +209,21 @@ async def _detach(job_id: str) -> NoReturn:
     raise typer.Exit
 
 
+async def _print_result(fleet: Fleet, inbox: BranchInbox) -> None:
+    """Print the goals of all jobs of a branch, as `convoy status` does."""
+    console = stdout()
+    summary = await with_diff_size(fleet, summarize_result(inbox, now_ms()), inbox)
+    height = console.height - RESERVED_LINES
+    lines = inbox_lines(inbox, summary, now_ms(), console.width, height, can_review=False)
+    for line in printable(lines, console):
+        console.print(line)
+
+
 async def _print_summary(
-    fleet: Fleet, job: JobState, live: LiveView | None, *, is_brief: bool = False
+    fleet: Fleet, job: JobState, inbox: BranchInbox | None, live: LiveView | None, *, is_brief: bool = False
 ) -> None:
     console = stdout()
     view = await terminal_control().read_through_outage(lambda: read_job_view(fleet, job))
-    inbox = await read_ended_result(fleet, job, Path.cwd())
     view = replace(view, timeline=live.job.timeline if live and live.job else None)
     result = await with_diff_size(fleet, summarize_job(view, inbox, now_ms()), job)
     if is_brief:
@@ -202,10 +234,10 @@ async def _print_summary(
     drafts = [(label_of(state), command) for state, command in await draft_commands(fleet, unsettled)]
     console.print()
     result = replace(result, usd=0)  # the row `spent` has the cost
-    for line in printable(summary_lines(result, status_text(view), console.width, LOGGED_GOALS), console):
+    lines = summary_lines(result, status_text(view, inbox), console.width, LOGGED_GOALS)
+    for line in printable(lines, console):
         console.print(line)
-    rows = summary(view, now_ms(), drafts, inbox, result.size.moves)
-    for name, value in rows:
+    for name, value, _ in job_rows(view, now_ms(), drafts, inbox, result.size.moves):
         console.print(f"{name:<{NAME_WIDTH}}{wrapped(value, console, NAME_WIDTH)}", soft_wrap=True)
 
 
@@ -217,7 +249,7 @@ def show_job(wanted: str, output: Output) -> None:
         if output is Output.JSON:
             await print_watched_job(fleet, job)
         else:
-            await _print_summary(fleet, job, None)
+            await _print_summary(fleet, job, await read_ended_result(fleet, job, Path.cwd()), None)
 
     read_fleet(work)
 

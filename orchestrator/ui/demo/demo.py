@@ -49,8 +49,8 @@ from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
 from codeconvoy.orchestrator.ui.cli.watching import follow
 from codeconvoy.orchestrator.ui.demo import goals_result, large_result
 from codeconvoy.orchestrator.ui.demo.repository import download, make_repository
-from codeconvoy.orchestrator.views.jobs.goals import goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.inbox import goals_now
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.job.reviews.written_tests import KeptTests
 from codeconvoy.schemas.job.state import JobState
@@ -229,7 +229,7 @@ async def _follow(fleet: Fleet, job_id: str, console: Console) -> JobState:
         nonlocal printed_at
         if time.monotonic() - printed_at >= LINE_SECONDS:
             printed_at = time.monotonic()
-            console.print(f"  {headline(view, goals_of(view), now_ms(), console.width)}", soft_wrap=True)
+            console.print(f"  {headline(view, goals_now(view), now_ms(), console.width)}", soft_wrap=True)
 
     return await follow(fleet, job_id, show)
 

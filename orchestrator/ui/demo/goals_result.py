@@ -11,8 +11,9 @@ from rich.table import Table
 from codeconvoy.orchestrator.admin.audit.report import Report
 from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.ui.demo.repository import check_fresh_clone
-from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.inbox import goals_now
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.parts.reasons import FailsAtGate, FailsInCheckout
 
@@ -31,7 +32,7 @@ async def conclude(job: JobState, audited: Report, console: Console) -> list[str
     if job.spec is None or job.published is None or not job.published.commits:
         return [f"the job ended as {job.status}, without a branch: {job.reason}"]
     view = JobView(job)
-    goals = goals_of(view)
+    goals = goals_now(view)
     branch = job.published.branch
     passed, verdict = await check_fresh_clone(job.spec.repository, branch, str(job.spec.check))
     ends = {goal.role: _end_of(goal) for goal in goals}
@@ -65,7 +66,7 @@ async def conclude(job: JobState, audited: Report, console: Console) -> list[str
 
 
 def _end_of(goal: GoalView) -> GoalEnd:
-    if goal.state is GoalState.LANDED:
+    if goal.status is GoalStatus.READY:
         return GoalEnd.LANDED
     if any(isinstance(task.state.coded_reason, FailsInCheckout | FailsAtGate) for task in goal.authors):
         return GoalEnd.KEPT_OUT

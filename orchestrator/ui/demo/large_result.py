@@ -11,7 +11,7 @@ from rich.console import Console
 from codeconvoy.orchestrator.admin.audit.report import Report
 from codeconvoy.orchestrator.fleet.fleet import now_ms
 from codeconvoy.orchestrator.ui.cli.commands.audit import show
-from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
+from codeconvoy.orchestrator.ui.cli.terminal.summary import job_rows
 from codeconvoy.orchestrator.ui.demo.repository import uncompilable
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.schemas.events import Strategy
@@ -30,7 +30,8 @@ async def conclude(job: JobState, audited: Report, console: Console) -> list[str
     """Print the last screen. Return the ways in which the job differs from a successful demo."""
     # The demo's fleet ends with it, so only git can show the result afterwards.
     rows = [("status", str(job.status))]
-    rows += takewhile(lambda row: row[0] != "diff", summary(JobView(job), now_ms()))
+    shown = takewhile(lambda row: row.name != "diff", job_rows(JobView(job), now_ms()))
+    rows += ((row.name, row.value) for row in shown)
     if job.spec is not None and (published := job.published) is not None:
         commits = f"{published.base_commit[:12]}..{published.branch}"
         rows.append(("next", shlex.join(("git", "-C", job.spec.repository, "log", "--stat", commits))))

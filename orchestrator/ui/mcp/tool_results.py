@@ -12,13 +12,13 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.mcp.delegate import Launched
 from codeconvoy.orchestrator.views.history.history import Causes
 from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
-from codeconvoy.orchestrator.views.jobs.goals import GoalState, progress
+from codeconvoy.orchestrator.views.jobs.goals import most_urgent, progress
 from codeconvoy.orchestrator.views.jobs.job_report import JobReport, OpenQuestion
 from codeconvoy.orchestrator.views.jobs.plan import PlanView, describe_revision
+from codeconvoy.orchestrator.views.jobs.public_states import GoalState, result_state_of
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
-from codeconvoy.orchestrator.views.results.result_goals import most_urgent
 from codeconvoy.orchestrator.views.results.undone import UNDONE
 from codeconvoy.schemas.errors import BadInput, ConvoyError
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
@@ -144,16 +144,16 @@ class ToolResults:
             cut.append(f"{len(goals) - GOALS:,} more goals of the result: call status with their job")
         return {
             "branch": self._text(inbox.branch),
-            "count": progress([goal.view for goal in inbox.goals], for_programs=True),
+            "count": progress(inbox.goals, for_programs=True),
             **({"left_out": self._text(inbox.left_out, TEXT_BYTES)} if inbox.left_out else {}),
             "goals": [
                 {
                     "id": goal.goal_id[:SHORT_ID],
                     "title": self._text(goal.title),
-                    "state": goal.state,
-                    "detail": self._text(goal.detail),
+                    "state": result_state_of(goal),
+                    "detail": self._text(goal.phrase),
                 }
-                | self._caveats(goal.view.report, cut)
+                | self._caveats(goal.report, cut)
                 for goal in most_urgent(goals, GOALS)
             ],
         } | ({"problem": self._text(inbox.problem, TEXT_BYTES)} if inbox.problem else {})

@@ -5,14 +5,17 @@ from typing import Any
 from msgspec.structs import asdict
 
 from codeconvoy.orchestrator.fleet.client_records import current_audience
+from codeconvoy.orchestrator.views.jobs.attempts import attempts_of
 from codeconvoy.orchestrator.views.jobs.avoidable_cost import expired_caches_usd, further_turns_usd
 from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
-from codeconvoy.orchestrator.views.jobs.goals import GoalView, goals_of
+from codeconvoy.orchestrator.views.jobs.goals import GoalView
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.jobs.plan import plan_of
+from codeconvoy.orchestrator.views.jobs.public_states import result_state_of
 from codeconvoy.orchestrator.views.results.left_work import facts_of_ended
 from codeconvoy.orchestrator.views.results.undone import UndoneFiles
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
+from codeconvoy.orchestrator.views.titles import reason_for_programs
 from codeconvoy.schemas.budget import NANO
 from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.job.cost import has_ledger
@@ -31,7 +34,7 @@ def job_json(view: JobView, now: int, inbox: BranchInbox | None = None) -> dict[
         "status": job.status,
         "undone": _undone_json(view.undone),
         "ended": job.ended,
-        "reason": job.reason,
+        "reason": reason_for_programs(job),
         "goal": job.spec.goal if job.spec else "",
         "owner": job.owner,
         "pool": job.pool,
@@ -70,7 +73,7 @@ def job_json(view: JobView, now: int, inbox: BranchInbox | None = None) -> dict[
         ],
         "reports": [
             {"goal_id": goal.goal_id, "title": goal.title, **asdict(report)}
-            for goal in goals_of(view)
+            for goal in attempts_of(view)
             if (report := goal.report)
         ],
         "plan": job.planned.tasks if job.planned else None,
@@ -122,7 +125,7 @@ def goal_json(goal: GoalView) -> dict[str, Any]:
     return {
         "id": goal.goal_id,
         "title": goal.title,
-        "state": goal.state_for_programs,
+        "state": result_state_of(goal),
         "detail": goal.phrase,
         "report": goal.report,
         "blocker": goal.blocker,
@@ -232,7 +235,7 @@ def inbox_json(inbox: BranchInbox) -> dict[str, Any]:
         "branch": inbox.branch,
         "owner": inbox.owner,
         "result_branch": inbox.result_branch,
-        "goals": [goal_json(goal.view) | {"job_id": goal.jobs[-1].job_id} for goal in inbox.goals],
+        "goals": [goal_json(goal) | {"job_id": goal.jobs[-1].job_id} for goal in inbox.goals],
         "pull_requests": inbox.pulls,
         "problem": inbox.problem,
         "left_out": inbox.left_out,

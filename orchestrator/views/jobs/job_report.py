@@ -4,15 +4,18 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
-from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.jobs.plan import PlanView, describe_revision, plan_of
+from codeconvoy.orchestrator.views.jobs.public_states import GoalState, goal_state_of
 from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
 from codeconvoy.orchestrator.views.results.read_first import PointKind
 from codeconvoy.orchestrator.views.results.summary import summarize_job
-from codeconvoy.orchestrator.views.titles import job_title, short_goal
+from codeconvoy.orchestrator.views.results.undone import PARTLY_UNDONE
+from codeconvoy.orchestrator.views.titles import job_title, reason_for_programs, short_goal
 from codeconvoy.schemas.job.cost import shown_cost
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_facts import JobStatus
@@ -23,7 +26,7 @@ from codeconvoy.schemas.parts.reports import AgentReport
 
 @dataclass(frozen=True, slots=True)
 class GoalReport:
-    """One goal of a job."""
+    """One goal of a job, as it is now: after later jobs, and on your branch."""
 
     task_id: str
     """The id that `tell`, `cancel` and `retry` take; empty until the job has created the task."""
@@ -140,8 +143,10 @@ class JobEvent:
         )
 
 
-def report_of(view: JobView, now: int, next_step: NextStep | None = None) -> JobReport:
-    """Return the report of a job. `now` is in milliseconds since the epoch."""
+def report_of(
+    view: JobView, now: int, next_step: NextStep | None = None, inbox: BranchInbox | None = None
+) -> JobReport:
+    """Return the report of a job. `now` is in milliseconds since the epoch, and `inbox` is its result."""
     job = view.job
     undo_status = view.undone.status if view.undone else ""
     return JobReport(
@@ -149,11 +154,11 @@ def report_of(view: JobView, now: int, next_step: NextStep | None = None) -> Job
         title=job_title(job),
         status=job.status,
         has_ended=job.ended,
-        reason=job.reason or job.pause_reason(now),
+        reason=reason_for_programs(job) or job.pause_reason(now),
         branch=view.branch,
         usd=shown_cost(job),
         files=tuple(sorted(set().union(*view.files_changed.values()))),
-        goals=tuple(map(_goal_report, goals_of(view))),
+        goals=tuple(_goal_report(goal, job.job_id) for goal in goals_now(view, inbox)),
         questions=tuple(
             OpenQuestion(task_id, question.number, question.text, question.preamble)
             for task_id, question in view.questions.items()
@@ -182,11 +187,19 @@ def events_between(before: JobReport | None, after: JobReport) -> Iterator[JobEv
         yield JobEvent(after)
 
 
-def _goal_report(goal: GoalView) -> GoalReport:
-    answer = next((task.answer for task in goal.authors if task.answer), "")
-    return GoalReport(
-        goal.task_id, goal.title, goal.state, goal.reason, answer, goal.goal_id, goal.report, goal.blocker
-    )
+def _goal_report(goal: GoalView, job_id: str) -> GoalReport:
+    own = [task for task in goal.all_authors if task.job.job_id == job_id]
+    task_id = own[0].state.task.task_id if own else ""
+    answer = next((task.answer for task in own if task.answer), "")
+    state = goal_state_of(goal)
+    reason = goal.reason
+    if goal.status is GoalStatus.READY:
+        reason = f"{state}, {PARTLY_UNDONE if goal.is_partly_undone else goal.detail}"
+    elif state is GoalState.LANDED:
+        reason = f"{state}, {reason}"
+    elif state is GoalState.UNDONE and not goal.detail:
+        reason = state.value
+    return GoalReport(task_id, goal.title, state, reason, answer, goal.goal_id, goal.report, goal.blocker)
 
 
 def _warnings(view: JobView, now: int) -> Iterator[str]:

@@ -33,8 +33,10 @@ from codeconvoy.orchestrator.views.tasks.waiting import (
 from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.events import Strategy
+from codeconvoy.schemas.job.branch.carrying import own_units
 from codeconvoy.schemas.job.branch.reverts import files_taken_back
 from codeconvoy.schemas.job.cost import shown_cost
+from codeconvoy.schemas.job.life_cycle.outcome import UnitOutcome, outcome_of, requested_units
 from codeconvoy.schemas.job.reviews.written_tests import KeptTests, kept_tests
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
@@ -112,8 +114,15 @@ class JobView:
 
     @property
     def unit_counts(self) -> dict[str, int]:
-        counts = Counter(unit.stage for unit in self.job.units.values())
-        return {stage.value: counts[stage] for stage in Stage if counts[stage]}
+        """The goals or files by stage. For the fold, one that was given up has failed as well."""
+        job = self.job
+        requested = {unit.unit_id for unit in requested_units(job)}
+        withdrawn = {unit.unit_id for unit in own_units(job)} - requested
+        counts = Counter[str]()
+        for unit in job.units.values():
+            is_given_up = unit.unit_id in withdrawn or outcome_of(job, unit) is UnitOutcome.GIVEN_UP
+            counts[UnitOutcome.GIVEN_UP if is_given_up and unit.stage is Stage.FAILED else unit.stage] += 1
+        return {name.value: counts[name] for name in (*Stage, UnitOutcome.GIVEN_UP) if counts[name]}
 
     @property
     def task_counts(self) -> dict[str, dict[str, int]]:

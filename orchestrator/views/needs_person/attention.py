@@ -5,13 +5,12 @@ from dataclasses import dataclass
 
 from msgspec import structs
 
-from codeconvoy.orchestrator.views.jobs.goals import ResultState
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.needs_person.conflicts import OpenConflict, awaits_resolution, conflict_of
 from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision, open_decisions
 from codeconvoy.orchestrator.views.results.branch_result import BranchResult
-from codeconvoy.orchestrator.views.results.left_work import has_work_left, unfinished_units
-from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
+from codeconvoy.orchestrator.views.results.left_work import has_work_left
 from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
@@ -24,12 +23,12 @@ class Attention:
 
     job: JobState
     result: BranchResult | None
-    left: Sequence[InboxGoal]
+    left: Sequence[GoalView]
     """Its goals that have stopped or ask, and that no later job has taken over."""
     questions: Sequence[TaskState]
     decisions: Sequence[OpenDecision]
     conflicts: Sequence[OpenConflict]
-    failed: Sequence[InboxGoal]
+    failed: Sequence[GoalView]
     can_retry: bool
     """A retry of the whole job would do something."""
     has_pilot: bool
@@ -39,9 +38,7 @@ class Attention:
     def is_stranded(self) -> bool:
         """Whether the job has work left that no failed, asking or incomplete goal shows."""
         is_on_purpose = self.job.status in (JobStatus.CANCELLED, JobStatus.SUCCEEDED)
-        is_listed = bool(self.left) and all(
-            goal.view.is_incomplete and goal.awaits_apply for goal in self.left
-        )
+        is_listed = bool(self.left) and all(goal.is_incomplete and goal.awaits_apply for goal in self.left)
         return self.can_retry and not (is_on_purpose or is_listed or self.failed or self.questions)
 
     def describe_end(self, count: str = "") -> str:
@@ -59,7 +56,8 @@ class Attention:
 
 def find_attention(job: JobState, result: BranchResult | None, continued: Collection[str]) -> Attention:
     """Return what waits in a job. `continued` has the ids of the jobs that were retried."""
-    left = _list_left(job, result)
+    left = result.list_left(job) if result else []
+    is_settled = result is not None and result.is_settled(job)
     is_retried = job.job_id in continued
     units = {goal.task.unit for goal in left if goal.goal_id}
     asking = [task.state for task in JobView(job).tasks if task.question and not is_retried]
@@ -71,30 +69,11 @@ def find_attention(job: JobState, result: BranchResult | None, continued: Collec
         questions=[state for state in asking if state.unit in units or not (result and state.unit)],
         decisions=open_decisions(job),
         conflicts=[conflict_of(job, state) for state in job.tasks.values() if awaits_resolution(state)],
-        failed=[goal for goal in left if goal.view.has_failed and job.status is not JobStatus.CANCELLED],
-        can_retry=job.ended and has_work_left(job) and not (is_retried or _is_settled(job, result)),
+        failed=[
+            goal
+            for goal in left
+            if goal.status is GoalStatus.FAILED and job.status is not JobStatus.CANCELLED
+        ],
+        can_retry=job.ended and has_work_left(job) and not (is_retried or is_settled),
         has_pilot=job.campaign.pilot is Pilot.WAITING and not job.ends_as,
     )
-
-
-def status_now(job: JobState, result: BranchResult | None) -> str:
-    """Return a job's status, or `ended` if that would contradict the present state of its goals."""
-    views = (view for view in (result.views if result and job.ended else ()) if view.job.job_id == job.job_id)
-    status = next(views, JobView(job)).status
-    goals = result.history if result else ()
-    reopened = {member.job_id for goal in goals if goal.earlier for member in goal.jobs}
-    is_reopened = status == JobStatus.SUCCEEDED and job.job_id in reopened
-    return "ended" if is_reopened or (status == job.status and _is_settled(job, result)) else status
-
-
-def _list_left(job: JobState, result: BranchResult | None) -> list[InboxGoal]:
-    own = (goal for goal in (result.history if result else ()) if goal.job.job_id == job.job_id)
-    stopped = (ResultState.STOPPED, ResultState.NEEDS_YOU)
-    return [goal for goal in own if goal.state in stopped or goal.view.awaits_rest]
-
-
-def _is_settled(job: JobState, result: BranchResult | None) -> bool:
-    """Return whether a job has left goals unfinished, and the user has seen to each of them since."""
-    if result is None or not job.ended or (job.spec and job.spec.until):
-        return False
-    return bool(unfinished_units(job)) and not _list_left(job, result)

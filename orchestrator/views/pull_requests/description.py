@@ -4,10 +4,11 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, view_with_changes
 from codeconvoy.orchestrator.views.pull_requests.proposed_goals import TITLE_CHARS, ProposedGoal, choose_title
 from codeconvoy.orchestrator.views.results.read_first import Point, PointKind, count_points
+from codeconvoy.orchestrator.views.results.result_goals import follow_goals
 from codeconvoy.orchestrator.views.results.summary import DiffSize, Summary, summarize, with_branch
 from codeconvoy.orchestrator.views.results.undone import (
     DROP_LABELS,
@@ -35,7 +36,6 @@ from codeconvoy.schemas.workspace.state import NEW_GATE, GateState
 from codeconvoy.workers.forge.markdown import block, bounded, inline, prose_line
 from codeconvoy.workers.git.references import defuse
 from codeconvoy.workers.runtime.projection.protocol import Change
-from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.runtime.projection.undoes import is_undo
 
 MAX_LIST_CHARS = 5_000
@@ -175,39 +175,32 @@ class WorkspaceReport:
 
     @cached_property
     def _goals(self) -> list[GoalView]:
-        """Each goal once, with the authors of all jobs that have continued it."""
-        goals: dict[str, GoalView] = {}
-        origins: dict[object, str] = {}
-        for view in self._views:
-            spec = _spec_of(view.job)
-            for goal in _listed_goals(view):
-                task = goal.authors[0].state.task
-                # A retry does not name the earlier task if that has left no work.
-                subject = (spec.until, spec.goal) if spec.until else (task.role, task.path, task.goal)
-                names = (*task_ids(task), subject) if spec.purpose.is_retry or spec.until else task_ids(task)
-                origin = next((origins[name] for name in names if name in origins), task.task_id)
-                origins[task.task_id] = origin
-                origins[subject] = origin
-                if (before := goals.get(origin)) is not None:
-                    # A failed follow-up does not undo the work that was done before.
-                    is_kept = before.state.is_done and not (spec.until or task.carried)
-                    latest = before if is_kept else goal
-                    authors = (*before.authors, *goal.authors)
-                    goal = replace(before, state=latest.state, reason=latest.reason, authors=authors)
-                goals[origin] = goal
-        return list(goals.values())
+        """Each goal with the authors of all jobs that have continued it. A campaign is one goal."""
+        goals = []
+        campaigns: dict[tuple[str, str], list[GoalView]] = {}
+        for goal in filter(_is_requested, follow_goals(self._views, {}, "")):
+            if (spec := _spec_of(goal.jobs[0])).until:
+                campaigns.setdefault((spec.until, spec.goal), []).append(goal)
+            else:
+                goals.append(_as_in_diff(goal))
+        for (finder, text), parts in campaigns.items():
+            runs = (view for view in self._views if view.campaign and view.campaign.is_counted)
+            own = [
+                view for view in runs if (_spec_of(view.job).until, _spec_of(view.job).goal) == (finder, text)
+            ]
+            goals += (_as_campaign(parts, view) for view in own[-1:])
+        return sorted(goals, key=lambda goal: goal.authors[0].job.submitted_at)
 
     def _has_landed(self, goal: GoalView) -> bool:
         return any(author.state.task.task_id in self.landed for author in goal.authors)
 
     def _goal_lines(self) -> Iterator[str]:
         by_script = {proposed.goal.task_id for proposed in self._proposed if proposed.is_by_script}
-        for row in self._summary.rows:
-            goal = row.goal
+        for goal in self._summary.goals:
             role = SCRIPT_AUTHOR if goal.task_id in by_script else inline(goal.role, _LINE_CHARS)
-            if goal.state is GoalState.UNDONE:
+            if goal.status is GoalStatus.DROPPED:
                 outcome = f": {DROPPED}"
-            elif not goal.state.is_done:
+            elif not goal.has_succeeded:
                 outcome = f": not done, {inline(goal.reason, _LINE_CHARS)}"
             elif goal.is_partly_undone:
                 outcome = f": {DROP_LABELS[PARTLY_UNDONE]}"
@@ -215,9 +208,9 @@ class WorkspaceReport:
                 outcome = f": {INCOMPLETE}"
             else:
                 outcome = "" if self._has_landed(goal) else ": no change"
-            cost = dollars(row.usd) if row.usd else ""
+            cost = dollars(goal.usd) if goal.usd else ""
             line = f"- [{' ' if outcome else 'x'}] {_subject_of(goal)} ({role}){outcome}"
-            yield " · ".join(filter(None, (line, cost, inline(row.turns, _LINE_CHARS))))
+            yield " · ".join(filter(None, (line, cost, inline(goal.turns, _LINE_CHARS))))
 
     def _resolved_issues(self) -> list[int]:
         resolved = set[int]()
@@ -299,13 +292,13 @@ def _subject_of(goal: GoalView) -> str:
 
 
 def _is_complete(goal: GoalView) -> bool:
-    return goal.state.is_done and not (goal.is_partly_undone or goal.is_incomplete)
+    return goal.has_succeeded and not (goal.is_partly_undone or goal.is_incomplete)
 
 
 def _is_settled(goal: GoalView) -> bool:
     last = goal.authors[-1]
     is_given_up = outcome_of(last.job, last.job.units[last.state.unit]) is UnitOutcome.GIVEN_UP
-    return is_given_up or goal.state.is_done or goal.state is GoalState.UNDONE
+    return is_given_up or goal.has_succeeded or goal.status is GoalStatus.DROPPED
 
 
 def _has_done_its_work(job: JobState) -> bool:
@@ -330,28 +323,34 @@ def _in_order(job: JobState) -> list[TaskState]:
     return sorted(job.tasks.values(), key=lambda state: state.number)
 
 
-def _listed_goals(view: JobView) -> list[GoalView]:
-    """Return a goal for each author, since a follow-up may continue one alone. A campaign is one goal."""
-    goals = [
-        replace(goal, title=title_of(task.goal), role=task.role, authors=(author,))
-        for goal in goals_of(view)
-        for author in goal.authors
-        if kind_of((task := author.state.task).work).takes_messages
-        and task.origin_job_id  # a reviewer's commit that an agent has adapted is no goal
-    ]
-    if (campaign := view.campaign) is None:
-        return goals
-    if not (goals and campaign.is_counted):
-        return []
-    state = GoalState.STOPPED if campaign.left else GoalState.LANDED
-    title = title_of(_spec_of(view.job).goal)
-    reason = campaign.progress
-    if view.status == DROPPED:
-        state = GoalState.UNDONE
-        reason = UNDONE
-    authors = [goal.authors[0] for goal in goals]
-    detail = view.undone.status if view.undone else ""
-    return [GoalView(title, state, reason, goals[0].role, authors, detail=detail)]
+def _is_requested(goal: GoalView) -> bool:
+    """Return whether a user has asked for a goal. A reviewer's commit that an agent has adapted is none."""
+    tasks = (author.state.task for author in goal.all_authors)
+    return any(kind_of(task.work).takes_messages and task.origin_job_id for task in tasks)
+
+
+def _as_in_diff(goal: GoalView) -> GoalView:
+    """Return a goal as the diff has it: a stopped follow-up does not undo the work that was done before."""
+    authors = [author for author in goal.all_authors if kind_of(author.state.task.work).takes_messages]
+    goal = replace(goal, title=title_of(authors[0].state.task.goal), authors=authors)
+    return replace(goal.with_status(goal.earlier), has_succeeded=True) if goal.earlier else goal
+
+
+def _as_campaign(parts: Sequence[GoalView], last: JobView) -> GoalView:
+    """Return the tasks of a campaign as one goal, which the count of its `last` job decides."""
+    assert last.campaign is not None, "the job is a campaign"
+    status = GoalStatus.STOPPED if last.campaign.left else GoalStatus.READY
+    if last.status == DROPPED:
+        status = GoalStatus.DROPPED
+    return GoalView(
+        title_of(_spec_of(last.job).goal),
+        last,
+        status,
+        last.campaign.progress,
+        role=parts[0].role,
+        authors=[author for part in parts for author in _as_in_diff(part).authors],
+        has_succeeded=status is GoalStatus.READY,
+    )
 
 
 def _checks(job: JobState) -> list[tuple[str, Checked]]:

@@ -9,22 +9,18 @@ from typing import Literal, Self
 from msgspec import structs
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.views.jobs.goals import (
-    GoalView,
-    ResultState,
-    progress,
-    uncarried_goals,
-)
+from codeconvoy.orchestrator.views.jobs.attempts import uncarried_goals
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView, progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
-from codeconvoy.orchestrator.views.results.left_work import has_work_left
-from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
+from codeconvoy.orchestrator.views.results.left_work import has_work_left, unfinished_units
 from codeconvoy.orchestrator.views.results.undone import DROPPED
 from codeconvoy.orchestrator.views.titles import first_line, quoted_titles, reason_of
+from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.steering.follow_up import is_replaceable, with_free_choice
 from codeconvoy.schemas.job.work_kinds import kind_of
-from codeconvoy.schemas.job_facts import ApplyRefused, RefusalCause
+from codeconvoy.schemas.job_facts import ApplyRefused, JobStatus, RefusalCause
 from codeconvoy.schemas.job_spec import workspace_for
 from codeconvoy.schemas.parts.meetings import Meeting
 from codeconvoy.schemas.results import PullRequestLink
@@ -77,7 +73,7 @@ class BranchResult:
     is_local: bool
     views: Sequence[JobView]
     """All jobs for the branch, oldest first."""
-    history: Sequence[InboxGoal]
+    history: Sequence[GoalView]
     """All goals of these jobs."""
     workspaces: Mapping[str, ResultLedger]
     has_workers: bool = True
@@ -109,13 +105,13 @@ class BranchResult:
         return self.views[-1].job
 
     @cached_property
-    def goals(self) -> Sequence[InboxGoal]:
+    def goals(self) -> Sequence[GoalView]:
         """The goals that are pending, and the others that have shared the latest workspace."""
         latest = self.job.spec.workspace if self.job.spec else ""
 
-        def is_shown(goal: InboxGoal) -> bool:
+        def is_shown(goal: GoalView) -> bool:
             is_recent = goal.workspace == latest or goal.jobs[-1] is self.job
-            return is_recent or goal.state.is_pending or goal.awaits_apply
+            return is_recent or goal.status.is_pending or goal.awaits_apply
 
         # An update leaves a dropped goal behind, but its job's cost still counts, and it may be restored.
         job_ids = {job.job_id for goal in filter(is_shown, self.history) for job in goal.jobs}
@@ -123,16 +119,23 @@ class BranchResult:
             goal
             for goal in self.history
             if is_shown(goal)
-            or (goal.state is ResultState.DROPPED and (goal.job.job_id in job_ids or self.can_restore(goal)))
+            or (goal.status is GoalStatus.DROPPED and (goal.job.job_id in job_ids or self.can_restore(goal)))
         ]
         # Until a follow-up or a retry has its task, it would count as a second goal.
-        kept = {goal.goal_id for goal in goals if goal.goal_id and goal.state is not ResultState.DROPPED}
-        return [goal for goal in goals if goal.view.will_continue not in kept]
+        kept = {goal.goal_id for goal in goals if goal.goal_id and goal.status is not GoalStatus.DROPPED}
+        return [goal for goal in goals if goal.will_continue not in kept]
 
     @property
-    def kept_goals(self) -> list[InboxGoal]:
+    def kept_goals(self) -> list[GoalView]:
         """The goals that the user has not dropped."""
-        return [goal for goal in self.goals if goal.state is not ResultState.DROPPED]
+        return [goal for goal in self.goals if goal.status is not GoalStatus.DROPPED]
+
+    @property
+    def applied_earlier(self) -> list[GoalView]:
+        """The goals that were applied from earlier workspaces, and no longer count for this result."""
+        shown = {goal.goal_id for goal in self.goals}
+        applied = (goal for goal in self.history if goal.status is GoalStatus.APPLIED)
+        return [goal for goal in applied if goal.goal_id not in shown]
 
     @property
     def presumptions(self) -> list[str]:
@@ -145,7 +148,7 @@ class BranchResult:
 
     @property
     def progress(self) -> str:
-        return progress([goal.view for goal in self.goals])
+        return progress(self.goals)
 
     def goals_of_job(self, job_id: str) -> list[GoalView]:
         """Return the goals of one job as they are now, after later jobs and on the user's branch."""
@@ -156,22 +159,56 @@ class BranchResult:
         by_job: dict[str, list[GoalView]] = {}
         for goal in self.history:
             for job in goal.jobs:
-                by_job.setdefault(job.job_id, []).append(goal.view)
+                by_job.setdefault(job.job_id, []).append(goal)
         for view in self.open_views:
             goals = by_job.setdefault(view.job.job_id, [])
-            goals += uncarried_goals(view.job, {goal.goal_id for goal in goals}).values()
+            shown = {goal.goal_id for goal in goals}
+            goals += (goal for goal_id, goal in uncarried_goals(view).items() if goal_id not in shown)
         return by_job
+
+    def list_left(self, job: JobState) -> list[GoalView]:
+        """Return a job's goals that are stuck or incomplete, and that no later job has taken over."""
+        own = (goal for goal in self.goals_of_job(job.job_id) if goal.job.job_id == job.job_id)
+        return [goal for goal in own if goal.status.is_stuck or goal.awaits_rest]
+
+    def is_settled(self, job: JobState) -> bool:
+        """Return whether a job has left work, and the user has continued or dropped all of that since."""
+        if not job.ended or (job.spec and job.spec.until):
+            return False
+        return bool(job.job_id in self._retried_ids or unfinished_units(job)) and not self.list_left(job)
+
+    @cached_property
+    def _retried_ids(self) -> set[str]:
+        jobs = (view.job for view in self.views if view.job.refusal is None)
+        return {job.spec.retry.job for job in jobs if job.spec}
+
+    def status_since(self, job: JobState) -> JobStatus:
+        """Return the status of a job and all later ones: that of the first whose work is still missing."""
+        for view in self.views:
+            later = view.job
+            if later.ended and later.submitted_at >= job.submitted_at and not self._has_made_up_for(later):
+                return later.status
+        return JobStatus.SUCCEEDED if self.kept_goals else job.status
+
+    def _has_made_up_for(self, job: JobState) -> bool:
+        if job.status is JobStatus.SUCCEEDED:
+            return True
+        if job is not self.job:
+            return self.is_settled(job)
+        checked = last_check(job)  # dropping an unfinished goal does not mend a failed check
+        has_passed = checked is None or checked.passed
+        return has_passed and self.is_settled(job) and not has_work_left(self.without_settled(job))
 
     @property
     def open_views(self) -> list[JobView]:
         return [view for view in self.views if not view.job.ended]
 
     @cached_property
-    def to_apply(self) -> Sequence[InboxGoal]:
+    def to_apply(self) -> Sequence[GoalView]:
         return [goal for goal in self.goals if goal.awaits_apply]
 
     @cached_property
-    def _on_result_branch(self) -> Sequence[InboxGoal]:
+    def _on_result_branch(self) -> Sequence[GoalView]:
         """The goals to apply, and the taken-back goals beside them, whose follow-ups must come along."""
         names = {goal.workspace for goal in self.to_apply}
         taken_back = (goal for goal in self.history if goal.is_taken_back and goal.workspace in names)
@@ -297,12 +334,12 @@ class BranchResult:
             return ""
         goals = [goal for goal in self.goals if goal.jobs[-1] is job and goal.goal_id]
         is_campaign = job.spec is not None and bool(job.spec.until)
-        if not is_campaign and not all(goal.view.state.is_done for goal in goals):
+        if not is_campaign and not all(goal.has_succeeded for goal in goals):
             return ""
         if (
             goals
             and not is_campaign
-            and not any(goal.state.is_pending or goal.view.awaits_rest for goal in goals)
+            and not any(goal.status.is_pending or goal.awaits_rest for goal in goals)
         ):
             return ""
         return f"Job {job.job_id[:SHORT_ID]} {job.status.replace('_', ' ')}: {first_line(reason_of(job, ''))}"
@@ -316,7 +353,7 @@ class BranchResult:
         landed = {task_id for ledger in self.workspaces.values() for task_id in ledger.by_task}
         settled = {}
         for goal in self.history:
-            own = [author.state for author in goal.authors if author.job.job_id == job.job_id]
+            own = [author.state for author in goal.kept_authors if author.job.job_id == job.job_id]
             stopped = [state for state in own if state.status.is_unfinished]
             is_repeated = goal.goal_id not in {state.task.goal_id for state in own}
             if is_repeated or all(state.task.rescue_id in landed for state in stopped):
@@ -342,7 +379,7 @@ class BranchResult:
         return refusal
 
     @property
-    def refused_goals(self) -> list[InboxGoal]:
+    def refused_goals(self) -> list[GoalView]:
         return [goal for goal in self.to_apply if self.refusal and goal.workspace == self.refusal.workspace]
 
     @cached_property
@@ -360,7 +397,7 @@ class BranchResult:
         return self.refusal.workspace
 
     @cached_property
-    def to_update(self) -> Sequence[InboxGoal]:
+    def to_update(self) -> Sequence[GoalView]:
         """The goals that need an update: they conflict, fail the check, or are still to be carried."""
         return [goal for goal in self.to_apply if self._needs_update(goal)]
 
@@ -378,7 +415,7 @@ class BranchResult:
             return outdated[0].jobs[-1]
         return self.result_job
 
-    def _needs_update(self, goal: InboxGoal) -> bool:
+    def _needs_update(self, goal: GoalView) -> bool:
         base = self.workspaces[goal.workspace].view.base if goal.workspace in self.workspaces else None
         if base is None or goal.is_to_take_out or base.ref == base.commit:  # a commit never moves
             return False
@@ -393,46 +430,46 @@ class BranchResult:
                 name = ledger.view.name
         return name
 
-    def find_goal(self, goal_id: str) -> InboxGoal | None:
+    def find_goal(self, goal_id: str) -> GoalView | None:
         """Return a goal, also by the id that it had before it was typed again in a later job."""
         return self._goals_by_id.get(goal_id)
 
     @cached_property
-    def _goals_by_id(self) -> Mapping[str, InboxGoal]:
-        authors = ((task, goal) for goal in self.history for task in (*goal.authors, *goal.view.authors))
+    def _goals_by_id(self) -> Mapping[str, GoalView]:
+        authors = ((task, goal) for goal in self.history for task in goal.all_authors)
         return {task.state.task.goal_id: goal for task, goal in authors}
 
-    def list_actions(self, goal: InboxGoal) -> list[GoalAction]:
+    def list_actions(self, goal: GoalView) -> list[GoalAction]:
         """Return what a user can do with a goal now. Every front end offers these, and no others."""
-        if goal.state is ResultState.DROPPED and self.can_restore(goal):
+        if goal.status is GoalStatus.DROPPED and self.can_restore(goal):
             return ["restore"]
-        is_open = goal.view.state.is_open
-        actions: list[GoalAction] = ["drop"] if goal.state.is_pending and goal.drop_id and not is_open else []
+        can_drop = goal.status.is_pending and goal.drop_id and not goal.is_open
+        actions: list[GoalAction] = ["drop"] if can_drop else []
         if not goal.goal_id or not kind_of((state := goal.task).task.work).takes_messages:
             return actions
         if state.status.is_open and not (state.is_stopped or goal.job.ends_as):
             return ["stop"]
-        is_left = goal.state in (ResultState.STOPPED, ResultState.NEEDS_YOU) or state.is_dropped
+        is_left = goal.status.is_stuck or state.is_dropped
         needs = (self.find_goal(goal.job.tasks[need].task.goal_id) for need in state.needs if goal.job.ended)
-        can_start = not state.is_blocked or all(need and need.view.state.is_done for need in needs)
-        if goal.view.awaits_rest or (state.status.is_unfinished and is_left and can_start):
+        can_start = not state.is_blocked or all(need and need.has_succeeded for need in needs)
+        if goal.awaits_rest or (state.status.is_unfinished and is_left and can_start):
             return ["retry", *actions]
         return actions
 
-    def list_changes(self, goal: InboxGoal) -> list[Change]:
+    def list_changes(self, goal: GoalView) -> list[Change]:
         """Return a goal's changes in the workspace that holds it."""
         task_ids = find_goal_task_ids(authors_of_changes(goal.jobs), goal.goal_id)
         changes = self.workspaces[goal.workspace].changes if goal.workspace in self.workspaces else ()
         return [change for change in changes if change.task_id in task_ids and not change.commit]
 
-    def can_reorder(self, goal: InboxGoal) -> bool:
+    def can_reorder(self, goal: GoalView) -> bool:
         """Return whether an update gives a goal new commits. A pushed or named branch only grows."""
         ledger = self.workspaces.get(goal.workspace)
         if ledger is None or ledger.view.has_pull_request:
             return False
         return is_replaceable(goal.jobs[-1], [view.job for view in self.views])
 
-    def find_drop(self, goal: InboxGoal) -> Drop | None:
+    def find_drop(self, goal: GoalView) -> Drop | None:
         """Return the user's latest drop of a goal; None if it has kept changes, or never had any."""
         own = self.list_changes(goal)
         ledger = self.workspaces.get(goal.workspace)
@@ -447,7 +484,7 @@ class BranchResult:
             obstacle = f"was the last goal of {ledger.view.base.branch}"
         return Drop(dropped, is_reverted, obstacle)
 
-    def can_restore(self, goal: InboxGoal) -> bool:
+    def can_restore(self, goal: GoalView) -> bool:
         """Return whether a goal has dropped changes that `convoy retry` makes pending again."""
         drop = self.find_drop(goal)
         return drop is not None and not drop.obstacle

@@ -23,6 +23,8 @@ async def with_diff_size(fleet: Fleet, summary: Summary, subject: BranchInbox | 
     """Return a summary with the size of what `convoy diff` shows, unless that is slow or can't be read."""
     if not 0 < summary.size.files <= MAX_FILES:
         return summary
+    if isinstance(subject, BranchInbox) and not _has_one_diff(subject):
+        return summary
     with suppress(TimeoutError, ConvoyError, RedisError, NotCopied):
         async with asyncio.timeout(WAIT_SECONDS):
             if isinstance(subject, BranchInbox):
@@ -32,3 +34,7 @@ async def with_diff_size(fleet: Fleet, summary: Summary, subject: BranchInbox | 
                 parts = [await read_job_changes(fleet, subject)]
             return summary.with_size(await measure_diff(fleet, parts))
     return summary
+
+
+def _has_one_diff(inbox: BranchInbox) -> bool:
+    return bool(inbox.to_apply) and inbox.part_with(inbox.result_job) is inbox

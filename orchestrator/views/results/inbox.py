@@ -13,13 +13,12 @@ from pathlib import Path
 from codeconvoy.orchestrator.fleet.client_records import current_audience, current_owner
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.views.jobs.goals import (
-    GoalView,
-    goals_of,
-)
+from codeconvoy.orchestrator.views.jobs.attempts import attempts_of
+from codeconvoy.orchestrator.views.jobs.goals import GoalView
 from codeconvoy.orchestrator.views.jobs.job_view import (
     JobView,
     read_job_view,
+    read_job_views,
     view_with_changes,
     with_absent_roles,
 )
@@ -40,12 +39,16 @@ from codeconvoy.orchestrator.views.tasks.drafts import with_rescued_reports
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.branch.carrying import lacking_goals
 from codeconvoy.schemas.job.state import JobState
+from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.next_step import NextStep, ResultFacts, decide_step
 from codeconvoy.workers.git.remote.divergence import Divergence
 from codeconvoy.workers.job_projection.job_search import jobs_around
 from codeconvoy.workers.result.identity import BranchFinder, is_abandoned, repository_name
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.archive_reader import read_each
+
+ENDED = "ended"
+"""The status of a job whose recorded one would contradict the present status of its goals."""
 
 
 class BranchInbox(BranchResult):
@@ -99,10 +102,48 @@ def by_job(inboxes: Sequence[BranchInbox]) -> Mapping[str, BranchInbox]:
     return {view.job.job_id: inbox for inbox in inboxes for view in inbox.views}
 
 
-def goals_now(view: JobView, inbox: BranchInbox | None) -> list[GoalView]:
-    """Return the goals of a job: as they are in its result, if that is known."""
-    known = inbox.goals_of_job(view.job.job_id) if inbox else []
-    return known or goals_of(view)
+def lone_result(view: JobView, *, has_workers: bool = True) -> BranchInbox:
+    """Return a job as a result of its own, for a caller that has not read its branch."""
+    return BranchInbox(
+        repository="",
+        branch="",
+        is_current=False,
+        is_local=True,
+        views=[view],
+        history=follow_goals([view], {}, ""),
+        workspaces={},
+        has_workers=has_workers,
+    )
+
+
+def goals_now(view: JobView, inbox: BranchInbox | None = None) -> list[GoalView]:
+    """Return the goals of a result that one job has worked on. A result omits those that never started."""
+    return (inbox or lone_result(view)).goals_of_job(view.job.job_id) or attempts_of(view)
+
+
+def status_now(view: JobView, inbox: BranchInbox | None) -> str:
+    """Return a job's status for people. A retry, a drop or a stopped follow-up may have outdated it."""
+    job = view.job
+    if inbox is None or not job.ended:
+        return view.status
+    status = next((known for known in inbox.views if known.job.job_id == job.job_id), view).status
+    if status == JobStatus.SUCCEEDED:
+        is_outdated = any(goal.earlier for goal in inbox.goals_of_job(job.job_id))
+    else:
+        is_outdated = status == job.status and inbox.is_settled(job)
+    return ENDED if is_outdated else status
+
+
+async def read_with_results(
+    fleet: Fleet, jobs: Sequence[JobState], families: Sequence[JobState]
+) -> list[tuple[JobView, BranchInbox | None]]:
+    """Return the jobs of a list, each with its result. `families` also has the jobs that continue them."""
+    results = await read_inboxes(fleet, families)
+    known = {view.job.job_id: view for result in results for view in result.views if view.job.ended}
+    others = await read_job_views(fleet, [job for job in jobs if job.job_id not in known])
+    known |= {view.job.job_id: view for view in others}
+    inboxes = by_job(results)
+    return [(known[job.job_id], inboxes.get(job.job_id)) for job in jobs]
 
 
 def main_inbox(inboxes: Sequence[BranchInbox]) -> BranchInbox | None:

@@ -1,16 +1,14 @@
 """The next step for a user who looks at one job: that of its result, once the job has ended."""
 
 import logging
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
-from codeconvoy.orchestrator.views.jobs.job_view import JobView, with_absent_roles
-from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox_of
-from codeconvoy.orchestrator.views.results.result_goals import follow_goals
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, lone_result, read_inbox_of
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.next_step import NextStep
@@ -35,24 +33,6 @@ async def read_ended_result(fleet: Fleet, job: JobState, directory: Path | None 
     return inbox
 
 
-async def read_step(fleet: Fleet, view: JobView, directory: Path, *, has_workers: bool = True) -> NextStep:
-    if fleet.is_standing and not view.job.ended:
-        with suppress(RedisError):  # a wait outlasts an outage
-            view = await with_absent_roles(fleet, view)
-    return step_of(view, await read_ended_result(fleet, view.job, directory), has_workers=has_workers)
-
-
 def step_of(view: JobView, inbox: BranchInbox | None, *, has_workers: bool = True) -> NextStep:
     """Return the next step of a job's result. Without that, the job counts as a result of its own."""
-    if inbox is None:
-        inbox = BranchInbox(
-            repository="",
-            branch="",
-            is_current=False,
-            is_local=True,
-            views=[view],
-            history=follow_goals([view], {}, ""),
-            workspaces={},
-            has_workers=has_workers,
-        )
-    return inbox.seen_from(view.job).next_step
+    return (inbox or lone_result(view, has_workers=has_workers)).seen_from(view.job).next_step

@@ -7,14 +7,14 @@ from enum import StrEnum
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.jobs.gate import describe_flaky
-from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, ResultState
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import describe_overlap, reply_command, short_goal
 from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.job.campaign.task_goal import count_of
 from codeconvoy.schemas.job.life_cycle.preflight import preflight_of
-from codeconvoy.schemas.job.state import TaskState, TaskStatus
+from codeconvoy.schemas.job.state import GIT_ROLE, TaskState, TaskStatus
 from codeconvoy.schemas.job.steering.conversations import NO_ANSWER
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.parts.findings import describe_findings
@@ -36,6 +36,8 @@ class PointKind(StrEnum):
     NOT_MET = "not met"
     BLOCKED = "blocked"
     QUESTION = "question"
+    NEEDS_YOU = GoalStatus.NEEDS_YOU.value
+    IN_CONFLICT = GoalStatus.CONFLICTS.value
     RED = "red"
     FAILED = "failed"
     STOPPED = "stopped"
@@ -69,8 +71,9 @@ class PointKind(StrEnum):
     @property
     def is_state(self) -> bool:
         """Whether the goal's state and report show the same."""
-        unfinished = (PointKind.BLOCKED, PointKind.QUESTION, PointKind.FAILED, PointKind.STOPPED)
-        return self in (*unfinished, PointKind.INCOMPLETE, PointKind.DROPPED)
+        waiting = (PointKind.BLOCKED, PointKind.QUESTION, PointKind.NEEDS_YOU, PointKind.IN_CONFLICT)
+        ended = (PointKind.FAILED, PointKind.STOPPED, PointKind.INCOMPLETE, PointKind.DROPPED)
+        return self in waiting or self in ended
 
     @property
     def is_verdict(self) -> bool:
@@ -118,7 +121,7 @@ def rank_points(points: Iterable[Point]) -> list[Point]:
         goal_id = point.goal.goal_id if point.goal else ""
         if (identity := (kind, point.text, goal_id)) in ranks:
             continue
-        is_applied = point.goal is not None and point.goal.result is ResultState.APPLIED
+        is_applied = point.goal is not None and point.goal.status is GoalStatus.APPLIED
         series = (goal_id if kind.is_quote else kind, is_applied)
         place = seen[series]
         seen[series] += 1
@@ -145,16 +148,15 @@ def list_goal_points(goal: GoalView) -> Iterator[Point]:
     states = [task.state for task in goal.authors]
     for state in states:
         yield from _list_task_points(state, goal)
-    if goal.result in (ResultState.NEEDS_YOU, ResultState.CONFLICTS) and not goal.blocker:
+    if goal.status in (GoalStatus.NEEDS_YOU, GoalStatus.CONFLICTS) and not goal.blocker:
         question = next((task.question.text for task in goal.authors if task.question), "")
-        kind = PointKind.QUESTION if question else PointKind.BLOCKED
+        kind = PointKind.QUESTION if question else PointKind(goal.status)
         yield Point(kind, question or goal.phrase, goal, public_text=goal.phrase)
-    if goal.result is ResultState.STOPPED and not goal.blocker:
+    if goal.status.is_stopped and not goal.blocker:
         causes = [last_cause(state.why) for state in states if state.status is TaskStatus.FAILED]
         causes += (task.job.units[task.state.unit].reason for task in goal.authors)  # such as a reviewer's
-        reasons = (cause for cause in causes if cause and goal.state is GoalState.FAILED)
-        kind = PointKind.FAILED if goal.has_failed else PointKind.STOPPED
-        yield Point(kind, next(reasons, goal.phrase), goal, public_text=goal.reason)
+        reasons = (cause for cause in causes if cause and goal.status is GoalStatus.FAILED)
+        yield Point(PointKind(goal.status), next(reasons, goal.phrase), goal, public_text=goal.reason)
     if goal.is_incomplete:
         yield Point(PointKind.INCOMPLETE, f"its agent calls the goal {INCOMPLETE}", goal)
     if goal.is_partly_undone:
@@ -162,7 +164,7 @@ def list_goal_points(goal: GoalView) -> Iterator[Point]:
     yield from (Point(PointKind.CAVEAT, caveat, goal) for caveat in goal.caveats)
     is_counted = any(state.task.terms.quota for state in states)  # a finder shows what is left
     is_summed_up = any(task.job.planning.verdict and task.job.planning.turn_count for task in goal.authors)
-    if goal.report and goal.result is not ResultState.APPLIED and not (is_counted or is_summed_up):
+    if goal.report and goal.status is not GoalStatus.APPLIED and not (is_counted or is_summed_up):
         yield from (Point(PointKind.REPORT, note, goal) for note in goal.report.notes)
 
 
@@ -211,7 +213,7 @@ def list_meeting_points(meetings: Iterable[Meeting], goals: Mapping[str, GoalVie
     for meeting in meetings:
         goal = goals.get(meeting.task_id)
         other = goals.get(meeting.other_task_id)
-        if goal is None or ResultState.DROPPED in (goal.result, other and other.result):
+        if goal is None or GoalStatus.DROPPED in (goal.status, other and other.status):
             continue
         title = f"“{short_goal(other.title if other else meeting.other_title)}”"
         side = title if meeting.other_task_id else f"the commit {title}"
@@ -235,6 +237,12 @@ def list_conflict_points(goals: Sequence[Sequence[TaskView]]) -> Iterator[Point]
         shared = f"{editors[path]} goals edit it; " if editors[path] > 1 else ""
         text = f"{path}: {shared}{counted(count, 'agent')} resolved a conflict"
         yield Point(PointKind.CONFLICT, text, path=path)
+    # An update hands a change that does not fit to its agent in a first turn, which no conflict has caused.
+    for states in landed:
+        adapted = (state for state in states if state.task.carried and state.task.role != GIT_ROLE)
+        if paths := sorted({path for state in adapted for path in state.changed} - resolvers.keys()):
+            text = f"{first_names(paths, NAMES_SHOWN)}: an agent has adapted its work to newer commits"
+            yield Point(PointKind.CONFLICT, text, path=paths[0])
 
 
 def list_job_points(view: JobView) -> Iterator[Point]:

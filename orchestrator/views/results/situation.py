@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
-from codeconvoy.orchestrator.views.jobs.goals import ResultState
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.needs_person.conflicts import awaits_resolution
 from codeconvoy.orchestrator.views.results.branch_result import BranchResult
@@ -37,9 +37,9 @@ def facts_of(result: BranchResult) -> ResultFacts:
 
 def _with_open_work(facts: ResultFacts, result: BranchResult) -> ResultFacts:
     next_job = _stopped_job(result) or result.job
-    waiting = (goal for goal in result.goals if goal.state is ResultState.NEEDS_YOU)
+    waiting = (goal for goal in result.goals if goal.status is GoalStatus.NEEDS_YOU)
     goals = (goal for goal in waiting if not goal.job.ended or goal.job is next_job)
-    authors = [task.state for goal in goals for task in goal.view.authors]
+    authors = [task.state for goal in goals for task in goal.authors]
     jobs = [view.job for view in result.open_views]
     group = jobs[-1].membership.group if jobs and jobs[-1].waits_for_group else None
     for view in result.open_views:
@@ -97,8 +97,8 @@ def _has_met_red_branch(job: JobState, head: str | None) -> bool:
 def _stopped_job(result: BranchResult) -> JobState | None:
     if result.open_views:
         return None
-    stopped = [goal for goal in result.goals if goal.state in (ResultState.STOPPED, ResultState.NEEDS_YOU)]
-    asking = [goal for goal in stopped if goal.state is ResultState.NEEDS_YOU and goal.view.is_carried]
+    stopped = [goal for goal in result.goals if goal.status.is_stuck]
+    asking = [goal for goal in stopped if goal.status is GoalStatus.NEEDS_YOU and goal.is_carried]
     begun = next((view.job for view in reversed(result.views) if view.job.refusal is None), result.job)
     if asking and begun.published and begun.published.awaits_update:
         return asking[-1].job  # its branch gets no later work before that answer

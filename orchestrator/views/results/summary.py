@@ -1,47 +1,33 @@
-"""The summary of a result: its verdict, a row for each goal, and what to read first. Pure.
+"""The summary of a result: its verdict, its goals, and what to read first. Pure.
 
 The end of `convoy run`, `convoy status`, the board and a pull request only format this view.
 """
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
-from posixpath import basename
 from typing import NamedTuple
 
 import msgspec
 
 from codeconvoy.orchestrator.fleet.wording import clock, counted
 from codeconvoy.orchestrator.views.jobs.cost import total_seconds, total_usd
-from codeconvoy.orchestrator.views.jobs.goals import GoalView, ResultState, progress
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView, progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import asks_for_ci
 from codeconvoy.orchestrator.views.results import read_first
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
 from codeconvoy.orchestrator.views.results.read_first import Point, PointKind
-from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.parts.meetings import Meeting
-from codeconvoy.schemas.parts.paid_turns import TurnReason
 from codeconvoy.schemas.results import Published
-from codeconvoy.schemas.text.excerpts import first_names
 from codeconvoy.schemas.workspace.state import GateState
 
 READ_FIRST = 5
 _MAX_LISTED = 200
-_PATHS_SHOWN = 2
-_FURTHER_TURNS = {
-    TurnReason.CONFLICT: "conflict",
-    TurnReason.CHECK: "failed check",
-    TurnReason.REVIEW: "review",
-    TurnReason.CONFIRMATION: "read a merge",
-    TurnReason.OBJECTION: "sent back",
-    TurnReason.MESSAGE: "got a message",
-    TurnReason.RESTART: "restart",
-}
 
 
 class CheckVerdict(Enum):
@@ -75,27 +61,6 @@ class DiffSize(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class GoalRow:
-    """A goal, with what it has taken in the jobs of a summary."""
-
-    goal: GoalView
-    detail: str
-    """Its state in words, or only its size if it is ready."""
-    usd: float
-    turns: str = ""
-    """Such as `2 turns: conflict in mux.go`; empty if one turn was enough."""
-
-    @property
-    def phrase(self) -> str:
-        return "; ".join(filter(None, (self.detail, self.turns)))
-
-    @property
-    def urgency(self) -> tuple[int, bool, float]:
-        """Sorts goals by state, and then the dearest first."""
-        return list(ResultState).index(self.goal.result), not self.goal.is_incomplete, -self.usd
-
-
-@dataclass(frozen=True, slots=True)
 class Summary:
     """A result, or a job's part of it, at one moment. Its texts are not escaped."""
 
@@ -108,7 +73,7 @@ class Summary:
     """Has no lines until a front end has read the diff."""
     usd: float
     seconds: float
-    rows: Sequence[GoalRow]
+    goals: Sequence[GoalView]
     points: Sequence[Point]
     """All that a reviewer has to know, the most important first."""
 
@@ -129,14 +94,17 @@ class Summary:
         return [(text, style) for text, style in parts if text]
 
     @property
-    def groups(self) -> dict[str, list[GoalRow]]:
-        """The goals by the label of their state, the most urgent first."""
-        groups: dict[str, list[GoalRow]] = {}
-        for row in sorted(self.rows, key=lambda row: row.urgency):
-            groups.setdefault(row.goal.label, []).append(row)
+    def by_urgency(self) -> list[GoalView]:
+        """The goals by status. Within each, those with a warning come first, and then the dearest."""
         warned = {point.goal.goal_id for point in self.points if point.goal and point.kind.is_warning}
-        for rows in groups.values():  # a front end may show only the first rows of a group
-            rows.sort(key=lambda row: row.goal.goal_id not in warned)
+        return sorted(self.goals, key=lambda goal: (goal.urgency, goal.goal_id not in warned, -goal.usd))
+
+    @property
+    def groups(self) -> dict[str, list[GoalView]]:
+        """The goals by their label, the most urgent first."""
+        groups: dict[str, list[GoalView]] = {}
+        for goal in self.by_urgency:
+            groups.setdefault(goal.label, []).append(goal)
         return groups
 
     @property
@@ -153,12 +121,8 @@ class Summary:
         return self.rest[:_MAX_LISTED]
 
     def with_size(self, size: DiffSize) -> Summary:
-        """Return the summary with the size of its diff. Each row then counts a moved file once."""
-        rows = []
-        for row in self.rows:
-            goal = row.goal.with_moves(size.moves)
-            rows.append(replace(row, goal=goal, detail=_describe_goal(goal)))
-        return replace(self, size=size, rows=rows)
+        """Return the summary with the size of its diff. Each goal then counts a moved file once."""
+        return replace(self, size=size, goals=[goal.with_moves(size.moves) for goal in self.goals])
 
 
 def summarize(
@@ -181,7 +145,7 @@ def summarize(
         meetings: those with commits that the result has not taken in.
     """
     latest = latest or views[-1:]
-    kept = [goal for goal in goals if goal.result is not ResultState.DROPPED]
+    kept = [goal for goal in goals if goal.status is not GoalStatus.DROPPED]
     tasks: defaultdict[str, list[TaskView]] = defaultdict(list)
     for view in views:
         for task_id, goal in _find_goals(view, goals).items():
@@ -204,9 +168,9 @@ def summarize(
         points += (*read_first.list_branch_points(view), *read_first.list_check_points(view))
     verdicts = {verdict for view in latest if (verdict := _judge_check(view, views))}
     has_landed = any(task.state.changed for goal in kept for task in tasks[goal.goal_id])
-    if not has_landed and not any(goal.result in (ResultState.READY, ResultState.APPLIED) for goal in kept):
+    if not has_landed and not any(goal.status in (GoalStatus.READY, GoalStatus.APPLIED) for goal in kept):
         verdicts &= {CheckVerdict.FAILED}  # a pass would be that of other work
-    pending = (task for goal in kept if goal.result.is_pending for task in tasks[goal.goal_id])
+    pending = (task for goal in kept if goal.status.is_pending for task in tasks[goal.goal_id])
     return Summary(
         count=progress(goals),
         check=min(verdicts, key=list(CheckVerdict).index, default=None),
@@ -214,7 +178,7 @@ def summarize(
         size=DiffSize(len({path for task in pending for path in task.state.changed})),
         usd=total_usd(views),
         seconds=total_seconds(views, now),
-        rows=[_make_row(goal, tasks[goal.goal_id]) for goal in goals],
+        goals=[replace(goal, paid_tasks=tasks[goal.goal_id]) for goal in goals],
         points=read_first.rank_points(points),
     )
 
@@ -232,7 +196,7 @@ def summarize_job(view: JobView, inbox: BranchInbox | None, now: int) -> Summary
     return summary
 
 
-def summarize_result(inbox: BranchInbox, now: int, earlier: Sequence[InboxGoal] | None = None) -> Summary:
+def summarize_result(inbox: BranchInbox, now: int, earlier: Sequence[GoalView] | None = None) -> Summary:
     """Return the summary of a branch's present result, or of the goals of an `earlier` one."""
     goals = inbox.goals if earlier is None else earlier
     job_ids = {job.job_id for goal in goals for job in goal.jobs}
@@ -247,7 +211,7 @@ def summarize_result(inbox: BranchInbox, now: int, earlier: Sequence[InboxGoal] 
         with_branch(last_views[name], one.view.published, one.view.gate) for name, one in ledgers.items()
     ]
     meetings = inbox.find_meetings()
-    summary = summarize([goal.view for goal in goals], views, now, latest=latest, meetings=meetings)
+    summary = summarize(goals, views, now, latest=latest, meetings=meetings)
     paid = _with_planning(inbox, job_ids)
     summary = replace(summary, usd=total_usd(paid), seconds=total_seconds(paid, now))
     if any(ledger.unsettled for ledger in ledgers.values()):
@@ -271,7 +235,7 @@ def _with_planning(inbox: BranchInbox, job_ids: set[str]) -> list[JobView]:
 def list_unread_meetings(inbox: BranchInbox) -> list[Point]:
     """Return the meetings of a result's pending goals."""
     points = (point for point in summarize_result(inbox, 0).points if point.kind is PointKind.MEETING)
-    return [point for point in points if point.goal and point.goal.result.is_pending]
+    return [point for point in points if point.goal and point.goal.status.is_pending]
 
 
 def with_branch(view: JobView, published: Published | None, gate: GateState) -> JobView:
@@ -291,22 +255,6 @@ def _find_goals(view: JobView, goals: Sequence[GoalView]) -> dict[str, GoalView]
         if goal := next(filter(None, map(by_id.get, goal_ids)), None):
             found[task_id] = goal
     return found
-
-
-def _describe_goal(goal: GoalView) -> str:
-    if goal.result is not ResultState.READY or goal.pending_messages:
-        return goal.phrase
-    return f"{goal.label}, {goal.detail}" if goal.is_incomplete else goal.detail
-
-
-def _make_row(goal: GoalView, tasks: Sequence[TaskView]) -> GoalRow:
-    turns = sum((Counter(task.state.paid_turns.counts) for task in tasks), Counter[str]())
-    reasons = {reason: words for reason, words in _FURTHER_TURNS.items() if turns[reason]}
-    count = turns.total() - turns[TurnReason.HELPER]
-    if paths := [basename(path) for task in tasks for path in task.state.paid_turns.conflicts]:
-        reasons[TurnReason.CONFLICT] = f"conflict in {first_names([*dict.fromkeys(paths)], _PATHS_SHOWN)}"
-    described = f"{count} turns: {', '.join(reasons.values())}" if reasons and count > 1 else ""
-    return GoalRow(goal, _describe_goal(goal), sum(task.usd for task in tasks), described)
 
 
 def _judge_check(view: JobView, views: Sequence[JobView]) -> CheckVerdict | None:

@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.views.jobs.goals import GoalView
 from codeconvoy.orchestrator.views.lookup import find_job, is_ticket
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox, read_inbox_of
 from codeconvoy.orchestrator.views.results.job_result import JobChanges, read_job_changes
-from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.titles import quoted_titles
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job.state import JobState
@@ -26,7 +26,7 @@ class ResultPart(NamedTuple):
     """The pending work in one workspace."""
 
     changes: JobChanges
-    goals: Sequence[InboxGoal] = ()
+    goals: Sequence[GoalView] = ()
 
 
 class WholeResult(NamedTuple):
@@ -34,7 +34,7 @@ class WholeResult(NamedTuple):
 
     parts: Sequence[ResultPart]
     """The oldest comes first. If nothing is pending, the only one is the latest job."""
-    not_carried: Sequence[InboxGoal] = ()
+    not_carried: Sequence[GoalView] = ()
     """The goals that no part has, since they are still in a workspace that was replaced."""
     is_discarded: bool = False
     """Nothing is pending, since the user has deleted or reset the result branch."""
@@ -112,7 +112,7 @@ def _is_replaced(inbox: BranchInbox, workspace: str) -> bool:
 
 
 def _changes_in(
-    inbox: BranchInbox, ledger: ResultLedger, goals: Sequence[InboxGoal], latest: JobChanges
+    inbox: BranchInbox, ledger: ResultLedger, goals: Sequence[GoalView], latest: JobChanges
 ) -> JobChanges:
     name = ledger.view.name
     jobs = inbox.pending_jobs(name) or [job for goal in goals for job in goal.jobs]

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from codeconvoy.orchestrator.views.needs_person.decisions import votes_on
-from codeconvoy.orchestrator.views.results.undone import UndoneFiles
+from codeconvoy.orchestrator.views.results.undone import DROP_LABELS, UndoneFiles
 from codeconvoy.orchestrator.views.tasks.timeline import PhaseSpan, RoundMark, TaskHistory
 from codeconvoy.orchestrator.views.tasks.waiting import (
     NOTHING_OBSERVED,
@@ -113,6 +113,13 @@ class TaskView:
     def status(self) -> str:
         """The phase of an open task, or how it has ended, such as `landed`."""
         return self._status_and_detail[0]
+
+    @property
+    def listed_status(self) -> str:
+        """Its `TaskStatus`, unless its planner has withdrawn it, or `convoy undo` has taken it back."""
+        if self.state.control.is_withdrawn:
+            return self.status
+        return DROP_LABELS.get(self.undone_status, self.state.status)
 
     @property
     def detail(self) -> str:

@@ -18,7 +18,7 @@ are paid for, end first.
 A campaign is judged by its count instead of its units: see `campaign.end`.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.job.branch.carrying import carried_tasks, describe_lacking, own_units
@@ -162,22 +162,25 @@ def _decide_outcome(step: Step) -> None:
     step.change(closing=step.job.closing.updated(remarks=tuple(remarks)))
 
 
-def count_of_done(job: JobState | Step) -> str:
+def count_of_done(job: JobState | Step, left_out: Collection[str] = ()) -> str:
     """Return the count with which the reason begins if the units decide how a job ends."""
-    units = requested_units(job)
+    units = [unit for unit in requested_units(job) if unit.unit_id not in left_out]
     done = [unit for unit in units if outcome_of(job, unit) in (UnitOutcome.DONE, UnitOutcome.OPEN)]
     what = "tasks" if any(unit.is_test or not unit.path for unit in units) else "files"
     return f"{len(done)} of {len(units)} {what} done"
 
 
 def describe_undone_units(
-    job: JobState | Step, title_of: Callable[[Unit], str] = lambda unit: unit.unit_id
+    job: JobState | Step,
+    title_of: Callable[[Unit], str] = lambda unit: unit.unit_id,
+    left_out: Collection[str] = (),
 ) -> str:
     """Return the part of the reason that follows the count, as in `, 1 skipped; goal 2 and 1 more: CAUSE`.
 
     `title_of` is called for a goal that has neither a path nor a name.
+    The units in `left_out` are omitted.
     """
-    return _describe_failed(job, title_of) + _describe_incomplete(job, title_of)
+    return _describe_failed(job, title_of, left_out) + _describe_incomplete(job, title_of)
 
 
 def _describe_incomplete(job: JobState | Step, title_of: Callable[[Unit], str]) -> str:
@@ -192,8 +195,9 @@ def _describe_incomplete(job: JobState | Step, title_of: Callable[[Unit], str]) 
     return f"; {name}{others} incomplete: {caveats}".removesuffix(": ")[:MAX_REASON_CHARS]
 
 
-def _describe_failed(job: JobState | Step, title_of: Callable[[Unit], str]) -> str:
-    failed = [unit for unit in requested_units(job) if unit.stage is Stage.FAILED]
+def _describe_failed(job: JobState | Step, title_of: Callable[[Unit], str], left_out: Collection[str]) -> str:
+    units = (unit for unit in requested_units(job) if unit.unit_id not in left_out)
+    failed = [unit for unit in units if unit.stage is Stage.FAILED]
     if not failed:
         return ""
     started = [unit for unit in failed if not _was_skipped(job, unit)]

@@ -54,7 +54,7 @@ class ConvoyUser:
 
     def status(self):
         inbox = self.jobs.wait(read_inbox(self.jobs.fleet, self.user.here))
-        shown = {goal.goal_id: goal.state.name for goal in inbox.history} if inbox else {}
+        shown = {goal.goal_id: goal.status.name for goal in inbox.history} if inbox else {}
         assert shown.keys() == {goal.goal_id for goal in self.result.goals}, f"status lists {shown}"
         for goal in self.result.goals:
             assert shown[goal.goal_id] in goal.labels, f"status shows {shown[goal.goal_id]} for {goal}"

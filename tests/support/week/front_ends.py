@@ -8,11 +8,10 @@ from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.client import AsyncClient
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.ui.cli.notifications import notifications_of, read_payload
-from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.cli.watching import watched_json
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.orchestrator.views.jobs.as_json import inbox_json
-from tests.support.samples.summaries import status_screen
+from tests.support.samples.summaries import named_rows, status_screen
 
 
 @cache
@@ -25,7 +24,7 @@ def agreed_command(jobs, inbox):
     view = inbox.views[0]
     report = jobs.wait(AsyncClient(jobs.repo)._report(jobs.fleet, view))
     screen = "\n".join(map(str, status_screen(inbox, 0, 200, 50)))
-    rows = dict(summary(view, 0, inbox=inbox))
+    rows = dict(named_rows(view, 0, inbox=inbox))
     tools = ToolResults(str)
     commands = {
         "status": _last(r"(?m)^(?:next|then) +(.*)", screen),

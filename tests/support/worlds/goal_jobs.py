@@ -129,6 +129,21 @@ class GoalJobs:
         self.rounds = self.memory.rounds
         """The tasks for which the agent has run."""
         self._submitted = 0
+        self._runner = runner
+        self._running = AsyncExitStack()
+
+    def start(self) -> None:
+        self._runner.run(self._running.enter_async_context(self.memory.running(services=(RUNNER_ROLE,))))
+
+    def stop(self) -> None:
+        self._runner.run(self._running.aclose())
+
+    def restart(self) -> None:
+        """Restart the fleet as with an empty Redis."""
+        self.stop()
+        for store in self.memory.stores.values():
+            store.__init__()
+        self.start()
 
     def submit(self, spec: JobSpec) -> str:
         self._submitted += 1
@@ -192,9 +207,8 @@ def goal_ids(job: JobState) -> dict[str, str]:
 def goal_jobs(repo: Path, script: Script, check: str, **limits: Any) -> Iterator[GoalJobs]:
     with asyncio.Runner() as runner:
         jobs = GoalJobs(repo, script, check, runner, **limits)
-        stack = AsyncExitStack()
-        runner.run(stack.enter_async_context(jobs.memory.running(services=(RUNNER_ROLE,))))
+        jobs.start()
         try:
             yield jobs
         finally:
-            runner.run(stack.aclose())
+            jobs.stop()

@@ -36,7 +36,7 @@ class ShownDraft:
 
 async def read_goal_draft(visit: Visit, goal: GoalView, landed: Sequence[Change]) -> ShownDraft | None:
     """Return the edits of a goal that have not landed; None if it has none."""
-    if not goal.result.is_pending:
+    if not goal.status.is_pending:
         return None
     authors = [author for author in goal.authors if author.state.status is not TaskStatus.DONE]
     files = list[FileDiff]()

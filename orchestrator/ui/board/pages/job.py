@@ -11,8 +11,8 @@ from codeconvoy.orchestrator.ui.board.review.shown import read_pilot_review
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import continuations, related_jobs
-from codeconvoy.orchestrator.views.needs_person.attention import find_attention, status_now
-from codeconvoy.orchestrator.views.results.inbox import goals_now
+from codeconvoy.orchestrator.views.needs_person.attention import find_attention
+from codeconvoy.orchestrator.views.results.inbox import goals_now, status_now
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.tasks.timeline import MarkKind
 from codeconvoy.orchestrator.views.titles import job_title
@@ -64,7 +64,7 @@ async def show(visit: Visit) -> PageView:
         "job": job,
         "needs": needs,
         "view": view,
-        "status": status_now(job, inbox),
+        "status": status_now(view, inbox),
         "goals": goals_now(view, inbox),
         "used": used_share(job.ledger.spent, job.spec.budget),
         "gate": gate,
@@ -74,7 +74,7 @@ async def show(visit: Visit) -> PageView:
         "usd": sum(lane.usd for lane in folded),
         "smallest": min((lane.usd for lane in lanes if lane.usd), default=1.0),
         "query": visit.query,
-        "family": [(member, status_now(member, inbox)) for member in related_jobs(job, jobs)],
+        "family": [(member, status_now(JobView(member), inbox)) for member in related_jobs(job, jobs)],
         "pilot": pilot,
         "review": await read_pilot_review(visit, job, pilot.section) if pilot else None,
         "campaign": campaign,

@@ -5,7 +5,8 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from codeconvoy.orchestrator.ui.board.visit import Visit
-from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of
+from codeconvoy.orchestrator.views.jobs.attempts import attempts_of
+from codeconvoy.orchestrator.views.jobs.goals import GoalView
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, with_absent_roles
 from codeconvoy.orchestrator.views.results.branch_result import BranchResult
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
@@ -17,8 +18,6 @@ from codeconvoy.schemas.job.state import GIT_ROLE, JobState, TaskState, TaskStat
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.results import Found, Planned
 from codeconvoy.schemas.tasks import Task
-
-_URGENCY = {state: place for place, state in enumerate(GoalState)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,12 +45,12 @@ class TimelineLane:
     @property
     def detail(self) -> str:
         if self.goal:
-            return self.goal.phrase if self.goal.pending_messages or self.goal.standing else self.goal.detail
+            return self.goal.phrase if self.goal.pending_messages else self.goal.detail
         return self.task.detail
 
     @property
     def is_open(self) -> bool:
-        return self.goal.state.is_open if self.goal else self.task.state.status.is_open
+        return self.goal.is_open if self.goal else self.task.state.status.is_open
 
 
 def lanes_of(view: JobView, page_size: int, result: BranchResult | None = None) -> list[TimelineLane]:
@@ -59,9 +58,9 @@ def lanes_of(view: JobView, page_size: int, result: BranchResult | None = None) 
 
     If they need several pages, the most urgent goals come first.
     """
-    goals = goals_of(view)
+    goals = attempts_of(view)
     if len(goals) > page_size:
-        goals.sort(key=lambda goal: _URGENCY[goal.state])
+        goals.sort(key=lambda goal: goal.urgency)
     of_goals = []
     for goal in goals:
         whole_goal = _as_in_result(goal, result) if len(goal.authors) == 1 else None
@@ -84,7 +83,7 @@ def lanes_of(view: JobView, page_size: int, result: BranchResult | None = None) 
 def _as_in_result(goal: GoalView, result: BranchResult | None) -> GoalView:
     """Return a goal as it is now. If its state is the same, the job's own view has more detail."""
     now = result.find_goal(goal.goal_id) if result else None
-    return now.view if now and now.view.label != goal.label else goal
+    return now if now and now.label != goal.label else goal
 
 
 async def read_lanes(visit: Visit, view: JobView, folded: Sequence[TimelineLane]) -> list[TimelineLane]:

@@ -7,13 +7,13 @@ from codeconvoy.orchestrator.ui.board.pages.inboxes import read_results
 from codeconvoy.orchestrator.ui.board.visit import QUIET_SECONDS, Paged, PageView, Visit
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import continuations, job_families
-from codeconvoy.orchestrator.views.needs_person.attention import find_attention, status_now
+from codeconvoy.orchestrator.views.needs_person.attention import find_attention
 from codeconvoy.orchestrator.views.needs_person.conflicts import conflicts_without_job
 from codeconvoy.orchestrator.views.needs_person.pilots_and_pulls import (
     read_waiting_pilots,
     read_waiting_pulls,
 )
-from codeconvoy.orchestrator.views.results.inbox import by_job, goals_now
+from codeconvoy.orchestrator.views.results.inbox import by_job, goals_now, status_now
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.job_projection.job_search import with_families
 from codeconvoy.workers.job_projection.protocol import RECENT_JOBS
@@ -43,7 +43,7 @@ async def show(visit: Visit) -> PageView:
         "pilots", visit.offsets.jobs, partial(read_waiting_pilots, projection)
     )
     pulls = await visit.session.cached("pulls", visit.offsets.jobs, partial(read_waiting_pulls, projection))
-    incomplete = [goal for inbox in inboxes for goal in inbox.to_apply if goal.view.is_incomplete]
+    incomplete = [goal for inbox in inboxes for goal in inbox.to_apply if goal.is_incomplete]
     count = sum(map(len, needs)) + len(conflicts) + len(pilots) + len(pulls) + len(incomplete)
     if shows_all := visit.number("all"):
         paged, listed = await _page_of_all(visit)
@@ -66,7 +66,7 @@ async def show(visit: Visit) -> PageView:
         "incomplete": incomplete,
         "count": count,
         "families": [[JobView(job) for job in family] for family in shown],
-        "status_now": lambda job: status_now(job, of_job.get(job.job_id)),
+        "status_now": lambda view: status_now(view, of_job.get(view.job.job_id)),
         "query": visit.query,
         "paged": paged,
         "has_older": not shows_all and len(jobs) >= RECENT_JOBS,

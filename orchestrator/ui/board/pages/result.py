@@ -14,14 +14,13 @@ from codeconvoy.orchestrator.ui.board.pages.inboxes import is_quiet, read_result
 from codeconvoy.orchestrator.ui.board.pages.result_diff import read_shown_diff
 from codeconvoy.orchestrator.ui.board.review.shown import ShownReview, read_review
 from codeconvoy.orchestrator.ui.board.visit import LIVE_SECONDS, QUIET_SECONDS, Paged, PageView, Visit
-from codeconvoy.orchestrator.views.jobs.goals import ResultState
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import continuations
 from codeconvoy.orchestrator.views.needs_person.attention import find_attention
 from codeconvoy.orchestrator.views.pull_requests.pull_status import has_merged
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_result import JobChanges, read_goal_changes, read_job_changes
-from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.results.summary import DiffSize, Summary, summarize_result
 from codeconvoy.orchestrator.views.results.whole_result import whole_result_of
 from codeconvoy.orchestrator.views.titles import repository_title
@@ -40,7 +39,7 @@ class ShownResult:
     """The pending work for a branch, or earlier work that was applied or dropped."""
 
     inbox: BranchInbox
-    goals: Sequence[InboxGoal]
+    goals: Sequence[GoalView]
     parts: Sequence[JobChanges]
     """The changes in each workspace. There is at least one part."""
     notes: Sequence[str] = ()
@@ -92,18 +91,18 @@ class ShownResult:
             return False
         return all(target.has_remote for target in self.targets)
 
-    def find_filter(self, goal_id: str) -> InboxGoal | None:
+    def find_filter(self, goal_id: str) -> GoalView | None:
         """Return the goal to limit the diff to; None if it is unknown, or has become the whole result."""
         goal = next((goal for goal in self.goals if goal_id and goal.goal_id == goal_id), None)
-        if goal is None or goal.state is not ResultState.READY:
+        if goal is None or goal.status is not GoalStatus.READY:
             return goal
-        has_others = any(one.state.is_pending or one.awaits_apply for one in self.goals if one is not goal)
+        has_others = any(one.status.is_pending or one.awaits_apply for one in self.goals if one is not goal)
         return goal if has_others else None
 
-    def target_for(self, goal: InboxGoal) -> ApplyTarget | None:
+    def target_for(self, goal: GoalView) -> ApplyTarget | None:
         """Return where a goal would be applied alone; None if it is not ready, or is all that is left."""
         is_only_one = self.is_ready and len(self.inbox.to_apply) == 1
-        if goal.state is not ResultState.READY or is_only_one or goal in self.inbox.to_update:
+        if goal.status is not GoalStatus.READY or is_only_one or goal in self.inbox.to_update:
             return None
         names = (part.workspace.name if part.workspace else "" for part in self.parts)
         return dict(zip(names, self.targets, strict=False)).get(goal.workspace)
@@ -131,7 +130,7 @@ async def show(visit: Visit) -> PageView:
     if since:
         parts = [*parts[:-1], _after(parts[-1], since)]
     if chosen is not None:
-        parts = [await read_goal_changes(visit.fleet, chosen.job, chosen.view.authors[0].state)]
+        parts = [await read_goal_changes(visit.fleet, chosen.job, chosen.authors[0].state)]
     tips = tuple((target.head, target.plan.commit) for target in result.targets)
     whole = [_published(part) for part in result.parts] if since else ()
     diff = await read_shown_diff(visit, "result", [_published(part) for part in parts], tips, whole)
@@ -146,11 +145,9 @@ async def show(visit: Visit) -> PageView:
     elif files := diff.section.files:
         moves = [(file.moved_from, file.path) for file in files if file.moved_from]
         summary = summary.with_size(DiffSize(len(files), diff.section.added, diff.section.removed, moves))
-    goals = list(zip(result.goals, summary.rows, strict=True))
-    if len(goals) > GOALS_PER_PAGE:
-        goals.sort(key=lambda pair: pair[1].urgency)
+    goals = summary.by_urgency if len(summary.goals) > GOALS_PER_PAGE else summary.goals
     opened = visit.given.get("goal", "")
-    place = next((index for index, (goal, _) in enumerate(goals) if opened and goal.goal_id == opened), 0)
+    place = next((index for index, goal in enumerate(goals) if opened and goal.goal_id == opened), 0)
     paged = Paged.of(len(goals), GOALS_PER_PAGE, visit.number("goals", 1 + place // GOALS_PER_PAGE))
     repository = repository_title(inbox.repository)
     notes = (*(note for part in result.parts for note in part.notes), *diff.notes, *result.notes)
@@ -166,7 +163,7 @@ async def show(visit: Visit) -> PageView:
         "paged": paged,
         "chosen": chosen,
         "diff": diff,
-        "draft": await read_goal_draft(visit, chosen.view, parts[0].changes) if chosen else None,
+        "draft": await read_goal_draft(visit, chosen, parts[0].changes) if chosen else None,
         "review": await review.placed_in(visit, [diff.section]),
         "since": since,
         "notes": list(dict.fromkeys(notes)),
@@ -218,7 +215,7 @@ async def _read_review(visit: Visit, result: ShownResult) -> ShownReview:
     seen = (workspace.name, workspace.published.change) if workspace and workspace.published else ("", 0)
     review = await read_review(visit, jobs, {goal.goal_id for goal in result.goals}, *seen)
     # A comment on a dropped goal would bring it back.
-    goal_ids = {goal.goal_id for goal in result.goals if goal.view.result is not ResultState.DROPPED}
+    goal_ids = {goal.goal_id for goal in result.goals if goal.status is not GoalStatus.DROPPED}
     return replace(review, goal_ids=goal_ids)
 
 

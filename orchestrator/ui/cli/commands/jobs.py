@@ -25,8 +25,8 @@ from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import unique_length
 from codeconvoy.orchestrator.views.jobs.as_json import goal_json, job_json
 from codeconvoy.orchestrator.views.jobs.cost import total_seconds, total_usd
-from codeconvoy.orchestrator.views.jobs.goals import GoalView, progress
-from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_views
+from codeconvoy.orchestrator.views.jobs.goals import progress
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.titles import short_goal, title_goals
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.state import JobState
@@ -38,7 +38,12 @@ from codeconvoy.workers.job_projection.protocol import RECENT_JOBS
 from codeconvoy.workers.runtime.projection.job_index import JobSummary
 lazy from codeconvoy.orchestrator.client.steering import Stopped
 lazy from codeconvoy.orchestrator.ui.cli.watching import print_watched_job, show_to_end, watch_job
-lazy from codeconvoy.orchestrator.views.results.inbox import by_job, goals_now, read_inboxes
+lazy from codeconvoy.orchestrator.views.results.inbox import (
+    BranchInbox,
+    goals_now,
+    read_with_results,
+    status_now,
+)
 
 _MAX_COUNT_WIDTH = 34
 
@@ -97,19 +102,13 @@ def jobs(
             collect_rarely()
         states = await fleet.jobs().load(shown)
         is_all = len(shown) == len(summaries)
-        results = await read_inboxes(fleet, states if is_all else await with_families(fleet.jobs(), states))
-        inboxes = by_job(results)
-        known = {view.job.job_id: view for result in results for view in result.views if view.job.ended}
-        others = await read_job_views(fleet, [job for job in states if job.job_id not in known])
-        known |= {view.job.job_id: view for view in others}
-        views = [known[job.job_id] for job in states]
-        listed = [(view, goals_now(view, inboxes.get(view.job.job_id))) for view in views]
+        families = states if is_all else await with_families(fleet.jobs(), states)
+        listed = await read_with_results(fleet, states, families)
         if output is Output.JSON:
             print_json(
                 [
-                    job_json(view, now_ms(), inboxes.get(view.job.job_id))
-                    | {"goals": [*map(goal_json, goals)]}
-                    for view, goals in listed
+                    job_json(view, now_ms(), inbox) | {"goals": [*map(goal_json, goals_now(view, inbox))]}
+                    for view, inbox in listed
                 ]
             )
             return
@@ -121,7 +120,7 @@ def jobs(
 
 
 def _print_jobs(
-    listed: Sequence[tuple[JobView, Sequence[GoalView]]], summaries: Mapping[str, JobSummary]
+    listed: Sequence[tuple[JobView, BranchInbox | None]], summaries: Mapping[str, JobSummary]
 ) -> None:
     length = unique_length(list(summaries))
     names: tuple[str, ...] = ("job", "started", "status", "goals", "time", "spent", "about")
@@ -131,8 +130,8 @@ def _print_jobs(
     if is_shared:
         names += ("owner", "labels")
     rows = []
-    for view, goals in listed:
-        row = _row(view, goals, length)
+    for view, inbox in listed:
+        row = _row(view, inbox, length)
         if is_shared:
             row += _owner_cells(summaries[view.job.job_id])
         if not view.job.is_queued and (reason := view.job.pause_reason(now_ms())):
@@ -156,17 +155,16 @@ def _owner_cells(summary: JobSummary) -> tuple[str, str]:
 
 
 def _time_and_cost(views: Sequence[JobView]) -> tuple[str, str]:
-    usd = total_usd(views)
-    return clock(total_seconds(views, now_ms())), dollars(usd) if usd else "–"
+    return clock(total_seconds(views, now_ms())), dollars(total_usd(views))
 
 
-def _row(view: JobView, goals: Sequence[GoalView], id_length: int) -> tuple[str, ...]:
+def _row(view: JobView, inbox: BranchInbox | None, id_length: int) -> tuple[str, ...]:
     job = view.job
     return (
         job.job_id[:id_length],
         time.strftime("%b %d %H:%M", time.localtime(job.submitted_at / 1000)),
-        str(view.status),
-        fitted(progress(goals) or "–", _MAX_COUNT_WIDTH).rstrip(),
+        str(status_now(view, inbox)),
+        fitted(progress(goals_now(view, inbox)) or "–", _MAX_COUNT_WIDTH).rstrip(),
         *_time_and_cost([view]),
         one_line(short_goal(title_of(title_goals(job.spec)[0]))) if job.spec else "",
     )

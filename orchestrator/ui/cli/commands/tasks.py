@@ -31,7 +31,6 @@ from codeconvoy.orchestrator.views.history.conversations import follow_transcrip
 from codeconvoy.orchestrator.views.jobs.as_json import task_json
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, read_job_view, read_job_views
 from codeconvoy.orchestrator.views.lookup import UNFINISHED, find_earlier_turns, find_job, find_task
-from codeconvoy.orchestrator.views.results.undone import DROP_LABELS
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import label_of
 from codeconvoy.schemas.answers import AnswerKind
@@ -43,7 +42,7 @@ from codeconvoy.workers.llm.prompt_store import TranscriptEntry
 from codeconvoy.workers.runtime.projection.job_index import by_task
 lazy from codeconvoy.orchestrator.actions.by_hand.rescue import Rescued, rescue
 lazy from codeconvoy.orchestrator.ui.board.timelines import Timelines
-lazy from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
+lazy from codeconvoy.orchestrator.views.results.inbox import read_inbox_of, status_now
 lazy from codeconvoy.orchestrator.views.tasks.drafts import Patch, current_patch_of
 
 
@@ -101,11 +100,11 @@ def _row(view: TaskView, id_length: int) -> tuple[str, ...]:
     task = view.state.task
     why = plain(view.waiting or view.pause or view.trouble).partition("\n")[0]
     return (
-        task.goal_id[:id_length],
+        (task.goal_id if state.unit else task.task_id)[:id_length],  # a planner's turns share a goal's id
         task.role,
         plain(label_of(state)),
         str(view.agent_round),
-        view.status if state.control.is_withdrawn else DROP_LABELS.get(view.undone_status, str(state.status)),
+        view.listed_status,
         why,
     )
 
@@ -143,8 +142,9 @@ def show(
         return
 
     async def work(fleet: Fleet) -> None:
-        job, state = await find_task(fleet.jobs(), task)
-        view = (await read_job_views(fleet, [job]))[0].task(state)
+        job, state = await _find_listed_task(fleet, task)
+        (job_view,) = await read_job_views(fleet, [job])
+        view = job_view.task(state)
         calls = await read_calls(fleet.prompts(), state.task.workspace, state.task.task_id)
         if output is Output.JSON:
             listed = [call_json(call, texts=prompts) for call in calls]
@@ -154,18 +154,26 @@ def show(
         continued = [TaskView(one.job, one.state) for one in find_earlier_turns(state.task, family)]
         inbox = await read_inbox_of(fleet, job)
         goal = inbox.find_goal(state.task.goal_id) if inbox else None
-        facts = task_lines(view, calls, continued, goal.view if goal else None)
+        facts = task_lines(view, calls, continued, goal, status_now(job_view, inbox))
         for line in (*facts, *call_lines(calls, texts=prompts)):
             print_line(line)
 
     with_fleet(work)
 
 
+async def _find_listed_task(fleet: Fleet, wanted: str | None) -> tuple[JobState, TaskState]:
+    """Return the task that `convoy tasks` lists by an id: a goal's latest, or one turn of a planner."""
+    job, state = await find_task(fleet.jobs(), wanted)
+    if wanted is None or state.unit:
+        return job, state
+    return job, next((turn for task_id, turn in job.tasks.items() if task_id.startswith(wanted)), state)
+
+
 def _follow(task: str | None, output: Output) -> None:
     was_down = not terminal_control().is_working
 
     async def work(fleet: Fleet) -> None:
-        job, state = await find_task(fleet.jobs(), task)
+        job, state = await _find_listed_task(fleet, task)
         is_empty = True
         async for news in follow_transcript(fleet, state.task):
             if isinstance(news, TranscriptEntry):

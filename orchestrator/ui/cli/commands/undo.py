@@ -26,9 +26,9 @@ from codeconvoy.orchestrator.ui.cli.common import (
     stdout,
 )
 from codeconvoy.orchestrator.ui.cli.connecting import terminal_control, with_fleet
+from codeconvoy.orchestrator.views.jobs.goals import GoalView
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.orchestrator.views.results.inbox import read_inbox_of
-from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.schemas.errors import BadInput
 lazy from codeconvoy.orchestrator.ui.cli.run.update import run_update
 
@@ -129,7 +129,7 @@ def _settle(goal_id: str, choice: str, output: Output) -> None:
         raise typer.Exit(1)
 
 
-async def _read_pending_goals(goal_id: str, fleet: Fleet) -> Sequence[InboxGoal]:
+async def _read_pending_goals(goal_id: str, fleet: Fleet) -> Sequence[GoalView]:
     job, _ = await find_job_or_task(fleet.jobs(), goal_id)
     inbox = await read_inbox_of(fleet, job)
     return inbox.to_apply if inbox else ()

@@ -28,10 +28,10 @@ from codeconvoy.orchestrator.ui.cli.live.goal_pages import plan_texts
 from codeconvoy.orchestrator.ui.cli.live.prompts import TEXT, Dialog, Values
 from codeconvoy.orchestrator.ui.cli.live.view import LiveView
 from codeconvoy.orchestrator.ui.cli.terminal.cells import one_line
+from codeconvoy.orchestrator.views.jobs.goals import GoalView
 from codeconvoy.orchestrator.views.jobs.plan import PlanView, plan_of
 from codeconvoy.orchestrator.views.results.branch_result import GoalAction
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
-from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -58,8 +58,8 @@ class Actions:
         if self.planner:
             return self.planner
         goals = [self._goal, *self.view.goals] if self.view.chosen else []
-        waiting = (goal for goal in goals if goal.state.is_pending)
-        return next((task.state for goal in waiting for task in goal.view.authors if task.question), None)
+        waiting = (goal for goal in goals if goal.status.is_pending)
+        return next((task.state for goal in waiting for task in goal.authors if task.question), None)
 
     @property
     def planner(self) -> TaskState | None:
@@ -251,7 +251,7 @@ class Actions:
     # Their parts
 
     @property
-    def _goal(self) -> InboxGoal:
+    def _goal(self) -> GoalView:
         assert self.view.chosen is not None, "the key needs a goal"
         return self.view.chosen
 

@@ -12,10 +12,9 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain
 from codeconvoy.orchestrator.ui.cli.terminal.patches import coloured
 from codeconvoy.orchestrator.ui.cli.terminal.result_summary import describe_point
 from codeconvoy.orchestrator.views.history.conversations import follow_transcript
-from codeconvoy.orchestrator.views.jobs.goals import ResultState
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView
 from codeconvoy.orchestrator.views.jobs.plan import PlanView
 from codeconvoy.orchestrator.views.results.read_first import Point
-from codeconvoy.orchestrator.views.results.result_goals import InboxGoal
 from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
 from codeconvoy.schemas.job.plan_outline import describe_step
 from codeconvoy.schemas.results import Planned
@@ -34,18 +33,18 @@ _READING = re.compile(
 """Matches a step that only reads: a tool, or a command that is not followed by another."""
 
 
-async def diff_texts(fleet: Fleet, goal: InboxGoal, points: Sequence[Point]) -> AsyncIterator[Sequence[Text]]:
+async def diff_texts(fleet: Fleet, goal: GoalView, points: Sequence[Point]) -> AsyncIterator[Sequence[Text]]:
     yield _explanations(goal, points)
-    diff = await read_diff(fleet, goal.view.task_id, Path.cwd(), with_binary=False)
+    diff = await read_diff(fleet, goal.task_id, Path.cwd(), with_binary=False)
     texts = _patch_texts(diff.patch, goal)
     for draft in diff.drafts:
         texts += (Text(plain(draft.note), "yellow"), *_patch_texts(draft.patch, goal))
     yield texts or [Text("It has changed no file", "dim")]
 
 
-async def transcript_texts(fleet: Fleet, goal: InboxGoal, *, folds: bool) -> AsyncIterator[Sequence[Text]]:
+async def transcript_texts(fleet: Fleet, goal: GoalView, *, folds: bool) -> AsyncIterator[Sequence[Text]]:
     """Yield the conversations of a goal in all its jobs, and follow the one that goes on."""
-    tasks = {author.state.task.task_id: author.state.task for author in (*goal.authors, *goal.view.authors)}
+    tasks = {author.state.task.task_id: author.state.task for author in (*goal.kept_authors, *goal.authors)}
     for task in tasks.values():
         is_first = True
         step = ""
@@ -90,16 +89,16 @@ def _entry_texts(entry: TranscriptEntry, step: str) -> Sequence[Text]:
     return [Text(text, _ENTRY_STYLES.get(entry.kind, ""))]
 
 
-def _explanations(goal: InboxGoal, points: Sequence[Point]) -> list[Text]:
+def _explanations(goal: GoalView, points: Sequence[Point]) -> list[Text]:
     """Return in full what the goal's line has no room for, with the points on the whole result."""
-    texts = [Text(plain(goal.detail), "yellow")] if goal.state is ResultState.CONFLICTS else []
+    texts = [Text(plain(goal.phrase), "yellow")] if goal.status is GoalStatus.CONFLICTS else []
     for point in points:
         is_meant = point.goal is None or point.goal.goal_id == goal.goal_id
         if is_meant and not (point.kind.is_quote or point.kind.is_state):
             texts.append(Text(f"{point.kind.capitalize()}: {describe_point(point)}", "yellow"))
-    for label, text in goal.view.report.rows if goal.view.report else ():
+    for label, text in goal.report.rows if goal.report else ():
         texts.append(Text(plain(f"{label.capitalize()}: {text}"), "yellow" if label == "caveat" else ""))
-    for task in goal.view.authors:
+    for task in goal.authors:
         state = task.state
         if (question := task.question) is not None:
             texts += (Text(plain(text), "yellow") for text in (question.preamble, question.text) if text)
@@ -107,11 +106,11 @@ def _explanations(goal: InboxGoal, points: Sequence[Point]) -> list[Text]:
             texts.append(Text(plain(state.reason), "red"))
         if task.answer:
             texts.append(Text(plain(without_mark(task.answer))))
-    texts += (Text(plain(f"Review: {ballot}")) for task in goal.authors for ballot in task.votes)
+    texts += (Text(plain(f"Review: {ballot}")) for task in goal.kept_authors for ballot in task.votes)
     return texts
 
 
-def _patch_texts(patch: bytes, goal: InboxGoal) -> list[Text]:
+def _patch_texts(patch: bytes, goal: GoalView) -> list[Text]:
     lines = patch.splitlines(keepends=True)
     texts = list(coloured(b"".join(lines[:MAX_DIFF_LINES])).split()) if lines else []
     if (more := len(lines) - MAX_DIFF_LINES) > 0:

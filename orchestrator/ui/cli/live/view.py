@@ -17,9 +17,9 @@ from codeconvoy.orchestrator.ui.cli.live.page import Page
 from codeconvoy.orchestrator.ui.cli.live.prompts import TEXT, Dialog, TypedFields, Values
 from codeconvoy.orchestrator.ui.cli.terminal.cells import one_line, printable
 from codeconvoy.orchestrator.ui.cli.terminal.screen import branch_screen, screen
+from codeconvoy.orchestrator.views.jobs.goals import GoalView
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
-from codeconvoy.orchestrator.views.results.inbox import BranchInbox
-from codeconvoy.orchestrator.views.results.result_goals import InboxGoal, follow_goals
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, lone_result
 from codeconvoy.orchestrator.views.results.summary import Summary
 from codeconvoy.schemas.errors import ConvoyError
 
@@ -53,8 +53,8 @@ class LiveView:
         self.job: JobView | None = None
         """The job that the command watches."""
         self.inbox: BranchInbox | None = None
-        self.goals: Sequence[InboxGoal] = ()
-        self.choices: dict[str, InboxGoal] = {}
+        self.goals: Sequence[GoalView] = ()
+        self.choices: dict[str, GoalView] = {}
         self.form = TypedFields()
         self.message = Text()
         """The outcome of the last action."""
@@ -94,7 +94,7 @@ class LiveView:
         # The phrases for checks count seconds, while nothing else changes.
         version = job.job.facts, job.observed, job.observed.checks, job.timeline and job.timeline.job.facts
         if version != self._version and self.inbox is None:
-            self._list_goals(follow_goals([job], {}, ""))
+            self._list_goals(lone_result(job).history)
         self._version = version
         if not job.job.ended:
             self.has_content.set()
@@ -125,7 +125,7 @@ class LiveView:
             reserved = height // _DETAILS_SHARE if self.chosen else 0
             lines += self._overview(width, max(1, height - len(lines) - reserved))
             if (goal := self.chosen) is not None:
-                who = one_line(f"── {goal.view.who}")
+                who = one_line(f"── {goal.who}")
                 lines.append(Text(f"{who} ".ljust(width, "─"), "dim"))
                 lines += self.page.lines(self.console, width, height - len(lines))
         return (lines + [Text()] * height)[:height]  # the hints stay in place from goal to goal
@@ -136,7 +136,7 @@ class LiveView:
             return branch_screen(self.inbox, self._summary, now_ms(), width, height, chosen)
         if self.job is None:
             return []
-        return screen(self.job, [goal.view for goal in self.goals], now_ms(), width, height, chosen)
+        return screen(self.job, self.goals, now_ms(), width, height, chosen)
 
     def last_lines(self) -> list[Text]:
         """Return the screen that stays in the scrollback; none if the job goes on, since it would get old."""
@@ -166,12 +166,12 @@ class LiveView:
 
     # The chosen goal, and pages
 
-    def _list_goals(self, goals: Sequence[InboxGoal]) -> None:
+    def _list_goals(self, goals: Sequence[GoalView]) -> None:
         self.goals = goals
         self.choices = {goal.goal_id: goal for goal in goals if goal.goal_id and self.fleet}
 
     @property
-    def chosen(self) -> InboxGoal | None:
+    def chosen(self) -> GoalView | None:
         """The goal that the keys apply to: the first one, until the user chooses another."""
         return self.choices.get(self._chosen) or next(iter(self.choices.values()), None)
 
@@ -190,10 +190,10 @@ class LiveView:
         """The open text, or else the details of the chosen goal, which are read when they are first shown."""
         if self._text_page is not None or (goal := self.chosen) is None or self.fleet is None:
             return self._text_page or self._details
-        is_open = goal.view.state.is_open
+        is_open = goal.is_open
         kind = self.enlarged or (Details.TRANSCRIPT if is_open else Details.DIFF)
-        rounds = [(author.state.task.task_id, author.state.task.round) for author in goal.view.authors]
-        version = (goal.goal_id, kind, self.folds, is_open, goal.state.is_pending, rounds)
+        rounds = [(author.state.task.task_id, author.state.task.round) for author in goal.authors]
+        version = (goal.goal_id, kind, self.folds, is_open, goal.status.is_pending, rounds)
         if version != self._details_version:
             if version[:2] != self._details_version[:2]:  # else the reader keeps their place
                 self._details = Page(one_line(goal.title), follows=kind is Details.TRANSCRIPT)
@@ -280,6 +280,6 @@ class LiveView:
             task.cancel()
         notes = [f"Not sent: {values[TEXT]}" for values in self.form.unsent.values() if values.get(TEXT)]
         watched = self.job.job.job_id if self.job else ""
-        if others := [goal for goal in self.goals if goal.view.state.is_open and goal.job.job_id != watched]:
+        if others := [goal for goal in self.goals if goal.is_open and goal.job.job_id != watched]:
             notes.append(f"Work on {counted(len(others), 'goal')} goes on. Come back: convoy watch")
         return notes

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from itertools import groupby
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, duration, plain, short_line
+from codeconvoy.orchestrator.ui.cli.terminal.cells import Importance, Row
 from codeconvoy.orchestrator.views.jobs.campaign import CampaignView
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.parts.campaign_records import ACCEPTED_FILE
@@ -37,16 +38,22 @@ def outlook(campaign: CampaignView) -> list[str]:
     return parts
 
 
-def campaign_summary(campaign: CampaignView) -> Iterator[tuple[str, str]]:
+def campaign_summary(campaign: CampaignView) -> Iterator[Row]:
     if not campaign.is_counted:
         return
-    yield "problems", ", ".join((count_line(campaign), *outlook(campaign)))
+    yield Row("problems", ", ".join((count_line(campaign), *outlook(campaign))))
     for (task_id, reason), same in groupby(
         campaign.resisted[:SHOWN], lambda resisted: (resisted.task_id, resisted.reason)
     ):
-        yield "resisted", f"in task {task_id[:SHORT_ID]}: {short_line(reason)}"
-        yield from (("", plain(resisted.accept)) for resisted in same)
+        yield Row("resisted", f"in task {task_id[:SHORT_ID]}: {short_line(reason)}", Importance.NOTABLE)
+        yield from (Row("", plain(resisted.accept), Importance.NOTABLE) for resisted in same)
     if (more := campaign.resisting - min(SHOWN, len(campaign.resisted))) > 0:
-        yield "", plain(f"and {more:,} more, which `{campaign.finder}` lists on the branch")
+        yield Row(
+            "", plain(f"and {more:,} more, which `{campaign.finder}` lists on the branch"), Importance.NOTABLE
+        )
     if campaign.resisted:
-        yield "accept", f"for a false positive, commit its line from above in {ACCEPTED_FILE}, and retry"
+        yield Row(
+            "accept",
+            f"for a false positive, commit its line from above in {ACCEPTED_FILE}, and retry",
+            Importance.NOTABLE,
+        )

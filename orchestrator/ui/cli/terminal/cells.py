@@ -3,6 +3,8 @@
 import math
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from enum import Enum, auto
+from typing import NamedTuple
 
 from rich.cells import cell_len, set_cell_size
 from rich.console import Console
@@ -16,6 +18,29 @@ NAME_WIDTH = 10
 _ASCII = str.maketrans("✓✗◐●◆■○↶›↑↓·…“”─−", '+x<*>#o->^v|~""--')
 _MAX_CHARS = 1_000
 """The length at which a cell's text is cut before it is processed. No terminal shows that much in a line."""
+
+
+class Importance(Enum):
+    """Decides whether the short summary of a job has a row. The whole summary has all rows."""
+
+    DETAIL = auto()
+    """Left out: it calls for no decision, or the verdict or the goals show the same."""
+    IF_ROOM = auto()
+    """Shown if all goals and points fit beside it."""
+    NOTABLE = auto()
+    """Shown, but cut if it is long."""
+    ANSWER = auto()
+    """An agent's answer, which is shown whole."""
+    NEXT = auto()
+    """What the user does next. It is shown whole, and last."""
+
+
+class Row(NamedTuple):
+    """A row of a job's summary. One without a name continues the row before."""
+
+    name: str
+    value: str
+    importance: Importance = Importance.DETAIL
 
 
 def one_line(text: str) -> str:

@@ -1,7 +1,7 @@
 """Lays goals out as a table: in the live view, in the summary and in `convoy status`."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import islice
 from statistics import median_low
 
@@ -10,29 +10,29 @@ from rich.text import Text
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, fitted_distinctly, one_line
-from codeconvoy.orchestrator.views.jobs.goals import GoalView
-from codeconvoy.orchestrator.views.results.summary import GoalRow, Summary
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView
+from codeconvoy.orchestrator.views.results.summary import Summary
 from codeconvoy.schemas.budget import dollars
+from codeconvoy.schemas.parts.reports import INCOMPLETE
 
-MARKS = {
-    "needs you": ("?", "bold yellow"),
-    "failed": ("✗", "red"),
-    "in conflict": ("✗", "red"),
-    "sent back": ("◐", "yellow"),
-    "working": ("●", "cyan"),
-    "paused": ("●", "cyan"),
-    "being checked": ("◆", "blue"),
-    "stopped": ("■", "dim"),
-    "dropped": ("↶", "dim"),
-    "incomplete": ("!", "yellow"),
-    "ready": ("✓", "green"),
-    "applied": ("✓", "dim"),
-    "done": ("✓", "green"),
-    "waiting": ("○", "dim"),
+MARKS: dict[str, tuple[str, str]] = {
+    GoalStatus.NEEDS_YOU: ("?", "bold yellow"),
+    GoalStatus.FAILED: ("✗", "red"),
+    GoalStatus.CONFLICTS: ("✗", "red"),
+    GoalStatus.SENT_BACK: ("◐", "yellow"),
+    GoalStatus.WORKING: ("●", "cyan"),
+    GoalStatus.PAUSED: ("●", "cyan"),
+    GoalStatus.BEING_CHECKED: ("◆", "blue"),
+    GoalStatus.STOPPED: ("■", "dim"),
+    INCOMPLETE: ("!", "yellow"),
+    GoalStatus.READY: ("✓", "green"),
+    GoalStatus.APPLIED: ("✓", "dim"),
+    GoalStatus.DONE: ("✓", "green"),
+    GoalStatus.WAITING: ("○", "dim"),
+    GoalStatus.DROPPED: ("↶", "dim"),
 }
-"""The sign and the style of each `GoalView.label`, the most urgent first. The signs need no colours."""
+"""The sign and the style of each `GoalView.label`. The signs need no colours."""
 ID_CHARS = SHORT_ID
-_URGENCY = {label: rank for rank, label in enumerate(MARKS)}
 _WIDTH_FOR_IDS = 30
 _WIDTH_FOR_ROLES = 100
 _MAX_ROLE_WIDTH = 24
@@ -43,47 +43,48 @@ _GROUPED_LINES = 10
 _GAP = "  "
 
 
-def row_lines(
-    rows: Sequence[GoalRow], width: int, height: int, chosen: str = "", *, is_live: bool = False
-) -> list[Text]:
+def live_table(goals: Sequence[GoalView], width: int, height: int, chosen: str = "") -> list[Text]:
     """Return a line for each goal. If they don't fit, show the most urgent ones, and count the rest.
 
-    The goal whose id is `chosen` is marked, and never left out. If the table `is_live`, its columns don't
-    move when the states change.
+    The goal whose id is `chosen` is marked, and never left out. The columns don't move when a status changes.
     """
-    if len(rows) <= height:
-        return _table(rows, width, chosen, is_live)
-    goals = [row.goal for row in rows]
-    states = [goal.label for goal in goals]
-    ranked = sorted(range(len(goals)), key=lambda index: _URGENCY[states[index]])
+    if len(goals) <= height:
+        return _table(goals, lambda goal: goal.phrase, width, chosen, is_live=True)
     room = max(0, height - 1)
     # Many failures must not hide all agents that are still spending money.
-    failed = [index for index in ranked if states[index] == "failed"]
+    failed = [index for index, goal in enumerate(goals) if goal.status is GoalStatus.FAILED]
     surplus = set(failed[max(1, room // 3) :])
-    ranked_as = {index: "stopped" if index in surplus else states[index] for index in ranked}
-    ranked.sort(key=lambda index: _URGENCY[ranked_as[index]])
-    ranked.sort(key=lambda index: not chosen or goals[index].goal_id != chosen)
-    hidden = Counter(sorted((states[index] for index in ranked[room:]), key=_URGENCY.__getitem__))
-    counts = ", ".join(f"{count} {label}" for label, count in hidden.items())
-    more = Text(f"  … {counted(hidden.total(), 'other')}: {counts}", "dim")
-    shown = [rows[index] for index in sorted(ranked[:room])]
-    return [*row_lines(shown, width, room, chosen, is_live=is_live), more]
+
+    def rank(index: int) -> tuple[bool, tuple[int, bool]]:
+        goal = goals[index].with_status(GoalStatus.STOPPED) if index in surplus else goals[index]
+        return not chosen or goal.goal_id != chosen, goal.urgency
+
+    ranked = sorted(range(len(goals)), key=rank)
+    hidden = sorted((goals[index] for index in ranked[room:]), key=lambda goal: goal.urgency)
+    counts = ", ".join(f"{count} {label}" for label, count in Counter(goal.label for goal in hidden).items())
+    more = Text(f"  … {counted(len(hidden), 'other')}: {counts}", "dim")
+    return [*live_table([goals[index] for index in sorted(ranked[:room])], width, room, chosen), more]
 
 
-def summary_table(summary: Summary, width: int, height: int) -> list[Text]:
-    """Return a line for each goal. If they don't fit, group them by state, and show the first of each."""
-    if len(summary.rows) <= height:
-        return _table(summary.rows, width, "", is_live=False)
+def summary_table(summary: Summary, width: int, height: int, *, is_worded: bool = False) -> list[Text]:
+    """Return a line for each goal. If they don't fit, group them by status, and show the first of each.
+
+    A table that `is_worded` has the word for a ready goal, and not only its sign.
+    """
+
+    def describe(goal: GoalView) -> str:
+        return "; ".join(filter(None, (goal.phrase if is_worded else goal.short_phrase, goal.turns)))
+
+    if len(summary.goals) <= height:
+        return _table(summary.goals, describe, width)
     groups = summary.groups
     share = max(0, min(height, _GROUPED_LINES) // len(groups) - 1)
-    shown = iter(
-        _table([row for group in groups.values() for row in group[:share]], width, "", is_live=False)
-    )
+    shown = iter(_table([goal for group in groups.values() for goal in group[:share]], describe, width))
     lines: list[Text] = []
     for label, group in groups.items():
         lines += islice(shown, min(share, len(group)))
         if hidden := group[share:]:
-            usd = sum(row.usd for row in hidden)
+            usd = sum(goal.usd for goal in hidden)
             more = " more" if share else ""
             cost = f", {dollars(usd)}" if usd else ""
             words = f" {len(hidden):,}{more} {label}{cost}"
@@ -95,14 +96,20 @@ def _name_worker(goal: GoalView) -> str:
     return f"{goal.who.model or goal.who.agent} {goal.who.effort}"
 
 
-def _table(rows: Sequence[GoalRow], width: int, chosen: str, is_live: bool) -> list[Text]:
-    if not rows:
+def _table(
+    goals: Sequence[GoalView],
+    describe: Callable[[GoalView], str],
+    width: int,
+    chosen: str = "",
+    *,
+    is_live: bool = False,
+) -> list[Text]:
+    if not goals:
         return []
-    goals = [row.goal for row in rows]
     titles = [one_line(goal.title) for goal in goals]
     roles = [one_line(_name_worker(goal) if is_live else goal.role) for goal in goals]
-    phrases = [one_line(row.phrase) for row in rows]
-    costs = [dollars(row.usd) if row.usd else "" for row in rows]
+    phrases = [one_line(describe(goal)) for goal in goals]
+    costs = [dollars(goal.usd) if goal.usd else "" for goal in goals]
     has_roles = width >= _WIDTH_FOR_ROLES and len(set(roles)) > 1
     role_width = min(_MAX_ROLE_WIDTH, max(map(cell_len, roles))) if has_roles else 0
     cost_width = max(map(len, costs))

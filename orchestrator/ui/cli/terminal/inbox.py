@@ -13,10 +13,10 @@ from codeconvoy.orchestrator.ui.cli.terminal.cells import count_rows, fitted, na
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import Request, request_of_question, requests_of
 from codeconvoy.orchestrator.ui.cli.terminal.result_summary import REVIEW_COMMAND, least_height, summary_lines
 from codeconvoy.orchestrator.views.jobs.cost import spending
-from codeconvoy.orchestrator.views.jobs.goals import ResultState
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import PullStatus
-from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
+from codeconvoy.orchestrator.views.results.inbox import ENDED, BranchInbox, goals_now, status_now
 from codeconvoy.orchestrator.views.results.job_step import step_of
 from codeconvoy.orchestrator.views.results.summary import Summary
 from codeconvoy.orchestrator.views.tasks.waiting import job_delays
@@ -33,9 +33,8 @@ def inbox_lines(
     inbox: BranchInbox, summary: Summary, now: int, width: int, height: int | None, *, can_review: bool
 ) -> list[Text]:
     """Return the summary of a result, what its agents ask, and the next command. A pipe has no `height`."""
-    summary = replace(
-        summary, rows=[row for row in summary.rows if row.goal.result is not ResultState.DROPPED]
-    )
+    kept = [goal for goal in summary.goals if goal.status is not GoalStatus.DROPPED]
+    summary = replace(summary, goals=kept)
     rows = [named_row(name, value) for name, value in _rows(inbox, now)]
     can_review = can_review and bool(inbox.kept_goals)
     if can_review and not summary.rest:  # else the count of the rest names that command
@@ -62,8 +61,8 @@ def _requests(inbox: BranchInbox) -> Iterator[Request]:
     for view in inbox.open_views:
         yield from (request for request in requests_of(view) if not request.is_blocker)
     for goal in inbox.goals:
-        if goal.state is ResultState.NEEDS_YOU and goal.job.ended and not goal.view.blocker:
-            asking = (task.state for task in goal.view.authors if task.state.open_question)
+        if goal.status is GoalStatus.NEEDS_YOU and goal.job.ended and not goal.blocker:
+            asking = (task.state for task in goal.authors if task.state.open_question)
             yield from map(request_of_question, asking)
 
 
@@ -74,7 +73,9 @@ def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
     job_rows: defaultdict[str | None, list[tuple[str, str]]] = defaultdict(list)
     for view in inbox.open_views or inbox.views[-1:]:
         url = urls.get(view.job.spec.workspace) if view.job.spec else None
-        job_rows[url] += _job_rows(view, now, is_local=inbox.is_local)
+        job_rows[url] += _job_rows(view, inbox, now)
+    if (earlier := inbox.applied_earlier) and not inbox.is_pending:
+        yield "earlier", one_line(f"also applied: {quoted_titles(goal.title for goal in reversed(earlier))}")
     yield from _dropped_rows(inbox)
     yield from job_rows[None]
     if inbox.problem:
@@ -99,12 +100,10 @@ def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
 
 def _dropped_rows(inbox: BranchInbox) -> Iterator[tuple[str, str]]:
     """Name the dropped goals. A closed pull request names its own, and a campaign hands its own out again."""
-    dropped = (
-        goal for goal in inbox.goals if goal.state is ResultState.DROPPED and not goal.view.closed_pull
-    )
+    dropped = (goal for goal in inbox.goals if goal.status is GoalStatus.DROPPED and not goal.closed_pull)
     if titles := [goal.title for goal in dropped if goal.job.spec and not goal.job.spec.until]:
         yield "dropped", one_line(quoted_titles(titles))
-    dropped_last = [goal for goal in inbox.history if goal.state is ResultState.DROPPED][-_RESTORE_ROWS:]
+    dropped_last = [goal for goal in inbox.history if goal.status is GoalStatus.DROPPED][-_RESTORE_ROWS:]
     for goal in filter(inbox.can_restore, dropped_last) if inbox.to_apply else ():
         yield (
             "restore",
@@ -112,8 +111,8 @@ def _dropped_rows(inbox: BranchInbox) -> Iterator[tuple[str, str]]:
         )
 
 
-def _job_rows(view: JobView, now: int, *, is_local: bool) -> Iterator[tuple[str, str]]:
-    if view.status == JobStatus.SUCCEEDED and view.campaign is None:
+def _job_rows(view: JobView, inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
+    if status_now(view, inbox) in (JobStatus.SUCCEEDED, ENDED) and view.campaign is None:
         return  # the verdict has it all
     parts = (
         f"{view.job.job_id[:SHORT_ID]} {view.status}",
@@ -121,7 +120,7 @@ def _job_rows(view: JobView, now: int, *, is_local: bool) -> Iterator[tuple[str,
         spending(view),
     )
     is_shown_by_goals = view.status == JobStatus.RUNNING and view.job.units and view.campaign is None
-    if not (is_local and is_shown_by_goals):
+    if not (inbox.is_local and is_shown_by_goals):
         yield "job", " · ".join(filter(None, parts))
     if reason := view.job.pause_reason(now):
         yield "paused", one_line(reason)
@@ -137,7 +136,7 @@ def _pull_goal_rows(inbox: BranchInbox, record: PullRecord) -> Iterator[tuple[st
     kept = [goal.title for goal in inbox.kept_goals if goal.workspace == record.workspace]
     if kept and (len(inbox.pulls) > 1 or len(kept) < len(inbox.kept_goals)):
         yield "goals", one_line(quoted_titles(kept))
-    if closed := [goal for goal in inbox.goals if goal.view.closed_pull == record.link.url]:
+    if closed := [goal for goal in inbox.goals if goal.closed_pull == record.link.url]:
         titles = one_line(quoted_titles(goal.title for goal in closed))
         last = max((goal.jobs[-1] for goal in closed), key=lambda job: job.submitted_at)
         yield "dropped", f"{titles}. To keep that work: convoy apply {last.job_id[:SHORT_ID]}"
@@ -178,7 +177,7 @@ def next_rows(inbox: BranchInbox, among: Collection[str] | None = None) -> Itera
     stopped = [
         goal
         for goal in inbox.goals
-        if goal.state is ResultState.NEEDS_YOU or (goal.view.is_unfinished and goal.goal_id in shown)
+        if goal.status is GoalStatus.NEEDS_YOU or (goal.is_unfinished and goal.goal_id in shown)
     ]
     if not stopped or inbox.open_views:
         return
@@ -186,7 +185,7 @@ def next_rows(inbox: BranchInbox, among: Collection[str] | None = None) -> Itera
         yield "drop", "convoy undo GOAL, to drop a goal with all of its changes"
     else:
         goal = stopped[0]
-        name = "" if goal.goal_id in shown else one_line(f": {quoted_titles([goal.title])} ({goal.detail})")
+        name = "" if goal.goal_id in shown else one_line(f": {quoted_titles([goal.title])} ({goal.phrase})")
         yield "drop", f"convoy undo {goal.drop_id[:SHORT_ID]}, to drop {goal.dropped_part}{name}"
 
 

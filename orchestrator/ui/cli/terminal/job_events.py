@@ -1,7 +1,6 @@
 """Formats what has happened to a job between two views of it, as lines."""
 
 from collections.abc import Iterator
-from dataclasses import replace
 
 from codeconvoy.orchestrator.fleet.wording import counted, duration, plain, short_line
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line, outlook
@@ -12,17 +11,12 @@ from codeconvoy.orchestrator.ui.cli.terminal.open_requests import requests_of
 from codeconvoy.orchestrator.ui.cli.terminal.plans import plan_notices
 from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_progress
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
+from codeconvoy.orchestrator.views.jobs.attempts import BEING_UPDATED, uncarried_goals
 from codeconvoy.orchestrator.views.jobs.gate import describe_passing
-from codeconvoy.orchestrator.views.jobs.goals import (
-    BEING_UPDATED,
-    GoalState,
-    GoalView,
-    goals_of,
-    progress,
-    uncarried_goals,
-)
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView, progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import status_with_ci
+from codeconvoy.orchestrator.views.results.inbox import goals_now
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.tasks.waiting import WaitCause, describe_activity, trouble_of
 from codeconvoy.orchestrator.views.titles import label_of, reason_of, short_goal, subject_of
@@ -123,10 +117,10 @@ def everyday_events(before: JobView | None, view: JobView) -> Iterator[str]:
 
 def _list_goals(view: JobView) -> Iterator[GoalView]:
     """Yield a job's goals. One that is carried change by change is not ready in between."""
-    uncarried = uncarried_goals(view.job, ())
-    for goal in goals_of(view):
-        if goal.is_carried and goal.state.is_done and goal.goal_id in uncarried:
-            yield replace(goal, state=GoalState.LANDING, reason=BEING_UPDATED)
+    uncarried = uncarried_goals(view)
+    for goal in goals_now(view):
+        if goal.is_carried and goal.has_succeeded and goal.goal_id in uncarried:
+            yield goal.with_status(GoalStatus.BEING_CHECKED, BEING_UPDATED)
         else:
             yield goal
 
@@ -145,7 +139,7 @@ def _is_still_queued(before: JobView, goal: GoalView) -> bool:
 
 def _is_being_proposed(before: JobView, goal: GoalView) -> bool:
     """Return whether a round has ended after its check. Until the job knows, the goal has its older state."""
-    return goal.state in (GoalState.WORKING, GoalState.SENT_BACK) and any(
+    return goal.status in (GoalStatus.WORKING, GoalStatus.SENT_BACK) and any(
         task_id in before.observed.checks
         and before.job.tasks[task_id].task.round == task.state.task.round
         and not task.activity
@@ -156,9 +150,9 @@ def _is_being_proposed(before: JobView, goal: GoalView) -> bool:
 
 def _milestone(goal: GoalView) -> str:
     """Return a text that changes if a goal's line is worth printing again. Empty: it is not worth a line."""
-    if goal.is_paused:  # the job's notice has the reason
+    if goal.status is GoalStatus.PAUSED:  # the job's notice has the reason
         return ""
-    if goal.state is GoalState.WAITING:
+    if goal.status is GoalStatus.WAITING:
         wait = goal.authors[0].wait if goal.authors else None
         if wait and wait.cause is WaitCause.CLAIM:
             author = goal.authors[0]
@@ -167,7 +161,7 @@ def _milestone(goal: GoalView) -> str:
         if wait and wait.cause in (WaitCause.NEEDS, WaitCause.MONEY):
             return goal.reason
         return ""
-    if goal.state is GoalState.WORKING and not any(task.wait for task in goal.authors):
+    if goal.status is GoalStatus.WORKING and not any(task.wait for task in goal.authors):
         is_looping = any(task.activity and task.activity.repeats for task in goal.authors)
         if is_looping:
             return "looping"
@@ -178,7 +172,7 @@ def _milestone(goal: GoalView) -> str:
 
 
 def _files_edited(goal: GoalView) -> int:
-    working = goal.authors if goal.state is GoalState.WORKING else ()
+    working = goal.authors if goal.status is GoalStatus.WORKING else ()
     return sum(len(task.activity.files) for task in working if task.activity)
 
 
@@ -189,7 +183,7 @@ def _new_requests(before: JobView | None, view: JobView) -> Iterator[str]:
 
 def _job_end(before: JobView | None, view: JobView) -> Iterator[str]:
     if (job := view.job).status is not (before.job.status if before else JobStatus.RUNNING):
-        reason = reason_of(job, progress(goals_of(view))) if job.reason else ""
+        reason = reason_of(job, progress(goals_now(view))) if job.reason else ""
         yield f"job {status_with_ci(job, view.pull)}" + (f": {short_line(reason)}" if reason else "")
 
 

@@ -2,7 +2,6 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from itertools import chain
 
 from rich.console import Console
@@ -11,7 +10,7 @@ from rich.text import Text
 from codeconvoy.orchestrator.fleet.wording import counted, plain
 from codeconvoy.orchestrator.ui.cli.terminal.cells import NAME_WIDTH, count_rows, named_row
 from codeconvoy.orchestrator.ui.cli.terminal.goal_table import ID_CHARS, summary_table
-from codeconvoy.orchestrator.views.jobs.goals import ResultState
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus
 from codeconvoy.orchestrator.views.results.read_first import Point, count_points
 from codeconvoy.orchestrator.views.results.summary import Summary
 from codeconvoy.schemas.parts.reports import MAX_CAVEAT_CHARS, as_prose
@@ -39,7 +38,7 @@ def verdict_line(summary: Summary, subject: Text) -> Text:
 def least_height(summary: Summary) -> int:
     """Return the lines that a summary needs to show ten goals, and each point that comes first."""
     points = len(summary.read_first) + 2 if summary.points else 0  # with their heading, and the row `more`
-    return 1 + min(len(summary.rows), _GOALS_THAT_FIT) + points
+    return 1 + min(len(summary.goals), _GOALS_THAT_FIT) + points
 
 
 def summary_lines(
@@ -54,8 +53,8 @@ def summary_lines(
     verdict = list(verdict_line(summary, subject).wrap(console, width))
     heading = [Text("Read first", "bold")] if summary.points else []
     points = [_wrap_point(point, summary, console) for point in summary.read_first]
-    settled = (ResultState.APPLIED, ResultState.DROPPED)
-    reports = [row.goal.report for row in summary.rows if row.goal.result not in settled]
+    settled = (GoalStatus.APPLIED, GoalStatus.DROPPED)
+    reports = [goal.report for goal in summary.goals if goal.status not in settled]
     if pictures := sum(len(report.pictures) for report in reports if report):
         notes = [*notes, ("shows", f"{counted(pictures, 'picture')}: convoy board")]
     if memory := sum(len(report.memory) for report in reports if report):
@@ -63,8 +62,7 @@ def summary_lines(
     below = [_wrap(named_row(name, ""), value, console) for name, value in notes]
     if not more:
         # Programs search a pipe for a goal's state, which a terminal shows by its sign.
-        worded = [replace(row, detail=row.goal.phrase) for row in summary.rows]
-        table = summary_table(replace(summary, rows=worded), width, height)
+        table = summary_table(summary, width, height, is_worded=True)
         return [*verdict, *table, *heading, *chain(*points), *_rest_lines(summary, console), *chain(*below)]
     room = min(max(height - least_height(summary), _LEAST_NOTE_LINES), MOST_NOTE_LINES)
     shown_below = _shorten(below[:room], room)
@@ -97,9 +95,9 @@ def _rest_lines(summary: Summary, console: Console) -> Iterator[Text]:
 
 def _wrap_point(point: Point, summary: Summary, console: Console) -> list[Text]:
     """Return the lines of a point. Among several goals, it has the id that ends its goal's line."""
-    goal_id = f"{point.goal.goal_id[:ID_CHARS]}  " if point.goal and summary.rows[1:] else ""
+    goal_id = f"{point.goal.goal_id[:ID_CHARS]}  " if point.goal and summary.goals[1:] else ""
     style = "yellow" if point.kind.is_warning else "dim"
-    start = Text.assemble((f"{point.kind:<{NAME_WIDTH}}", style), (goal_id, "dim"))
+    start = Text.assemble((f"{point.kind} ".ljust(NAME_WIDTH), style), (goal_id, "dim"))
     return _wrap(start, describe_point(point), console)
 
 

@@ -9,17 +9,17 @@ from codeconvoy.orchestrator.fleet.wording import clock
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line, outlook
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, one_line
 from codeconvoy.orchestrator.ui.cli.terminal.gate import describe_red
-from codeconvoy.orchestrator.ui.cli.terminal.goal_table import row_lines
+from codeconvoy.orchestrator.ui.cli.terminal.goal_table import live_table
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import request_lines, requests_of
 from codeconvoy.orchestrator.ui.cli.terminal.result_summary import verdict_line
 from codeconvoy.orchestrator.views.jobs.cost import spending
 from codeconvoy.orchestrator.views.jobs.gate import describe_flaky, describe_passing
-from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, ResultState, progress
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView, progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.jobs.plan import describe_revision, plan_of
 from codeconvoy.orchestrator.views.pull_requests.pull_status import asks_for_ci
-from codeconvoy.orchestrator.views.results.inbox import BranchInbox
-from codeconvoy.orchestrator.views.results.summary import GoalRow, Summary
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, status_now
+from codeconvoy.orchestrator.views.results.summary import Summary
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.parts.reasons import short_form
@@ -40,8 +40,7 @@ def screen(
     view: JobView, goals: Sequence[GoalView], now: int, width: int, height: int, chosen: str = ""
 ) -> list[Text]:
     """Return at most `height` lines. The goal whose id is `chosen` is marked, and never left out."""
-    rows = [GoalRow(goal, goal.phrase, goal.usd) for goal in goals]
-    return _layout([headline(view, goals, now, width)], [view], rows, now, width, height, chosen)
+    return _layout([headline(view, goals, now, width)], [view], goals, now, width, height, chosen)
 
 
 def branch_screen(
@@ -49,21 +48,20 @@ def branch_screen(
 ) -> list[Text]:
     """Do what `screen` does, for the goals of all jobs of a branch."""
     views = inbox.open_views
-    rows = [GoalRow(row.goal, row.goal.phrase, row.usd) for row in summary.rows]
     if len(views) == 1 and all(job is views[0].job for goal in inbox.goals for job in goal.jobs):
-        top = [headline(views[0], [row.goal for row in rows], now, width, inbox.branch)]
+        top = [headline(views[0], summary.goals, now, width, inbox.branch)]
     else:
         top = [verdict_line(summary, Text(one_line(inbox.branch), "bold"))]
         top += (Text(f"  {count_line(view.campaign)}") for view in views if view.campaign)
     if inbox.problem:
         top.append(Text(f"  {one_line(inbox.problem)}", "red"))
-    return _layout(top, views, rows, now, width, height, chosen)
+    return _layout(top, views, summary.goals, now, width, height, chosen)
 
 
 def _layout(
     top: list[Text],
     views: Sequence[JobView],
-    rows: Sequence[GoalRow],
+    goals: Sequence[GoalView],
     now: int,
     width: int,
     height: int,
@@ -73,8 +71,8 @@ def _layout(
     top += {line.plain: line for view in views for line in _job_lines(view, now)}.values()
     room = height - len(top)
     open_requests = [request for view in views for request in requests_of(view)]
-    requests = request_lines(open_requests, width, max(room - len(rows), room // 2))
-    table = row_lines(rows, width, room - len(requests), chosen, is_live=True)
+    requests = request_lines(open_requests, width, max(room - len(goals), room // 2))
+    table = live_table(goals, width, room - len(requests), chosen)
     lines = [*top, *table, *requests][:height]
     for line in lines:
         line.truncate(width, overflow="ellipsis")
@@ -90,9 +88,7 @@ def headline(view: JobView, goals: Sequence[GoalView], now: int, width: int, bra
         parts.append(Text(count_line(campaign)))
     elif goals:
         parts.append(Text(progress(goals)))
-    if failed := [
-        goal for goal in goals if (goal.state, goal.result) == (GoalState.FAILED, ResultState.STOPPED)
-    ]:
+    if failed := [goal for goal in goals if goal.status is GoalStatus.FAILED]:
         parts.append(Text(f"{len(failed)} failed", "red"))
     # The result passes without the work that has failed. Next to a failure, that reads as a contradiction.
     is_going_well = not failed and job.ends_as in (None, JobStatus.SUCCEEDED)
@@ -111,11 +107,11 @@ def headline(view: JobView, goals: Sequence[GoalView], now: int, width: int, bra
     return rest
 
 
-def status_text(view: JobView) -> Text:
-    status = view.job.status
-    if view.undone or view.status != status or status in (JobStatus.RUNNING, JobStatus.ENDING):
-        return Text(view.status)
-    return Text(view.status, "green" if status is JobStatus.SUCCEEDED else "red")
+def status_text(view: JobView, inbox: BranchInbox | None = None) -> Text:
+    status = status_now(view, inbox)
+    if view.undone or status != view.job.status or not view.job.ended:
+        return Text(status)
+    return Text(status, "green" if status == JobStatus.SUCCEEDED else "red")
 
 
 def _job_lines(view: JobView, now: int) -> Iterator[Text]:

@@ -4,12 +4,12 @@ from collections.abc import Iterator, Sequence
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain, short_line
 from codeconvoy.orchestrator.views.history.conversations import ModelCall
-from codeconvoy.orchestrator.views.jobs.goals import GoalView
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView
 from codeconvoy.orchestrator.views.results.undone import shown_status
 from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import reply_command
-from codeconvoy.schemas.job.state import TaskState
+from codeconvoy.schemas.job.state import TaskState, TaskStatus
 from codeconvoy.schemas.job_spec import TaskSpec
 from codeconvoy.schemas.parts.messages import UserMessage
 from codeconvoy.schemas.tasks import Task
@@ -42,13 +42,14 @@ def task_lines(
     kept_calls: Sequence[ModelCall],
     continued: Sequence[TaskView] = (),
     goal: GoalView | None = None,
+    job_status: str = "",
 ) -> Iterator[str]:
     """Yield the facts of a task. The votes include those on the `continued` tasks of its `goal`."""
     job = view.job
     state = view.state
     task = view.state.task
     reason = state.reason or view.trouble or view.waiting
-    if goal and (goal.standing or goal.task_id != task.task_id):  # the task's own reason is outdated
+    if goal and not _shows_goal(state, goal):
         reason = "" if goal.phrase == goal.label else goal.phrase.removeprefix(f"{goal.label}, ")
     calls = f"{len(kept_calls)} kept" if kept_calls else "none kept: none was made, or they have expired"
     yield f"task    {task.task_id}, round {view.agent_round}: {title_of(task.goal)}"
@@ -57,10 +58,10 @@ def task_lines(
     yield f"for     {view.who} {task.path}"
     if state.control.escalated_from:
         yield f"after   {state.control.escalated_from}, which has failed at it"
-    yield f"status  {goal.label if goal else state.status}" + (f": {reason}" if reason else "")
+    yield f"status  {goal.label if goal else view.listed_status}" + (f": {reason}" if reason else "")
     if state.needs:
         yield f"needs   {', '.join(view.needs)}"
-    yield f"job     {task.job_id}  {shown_status(job, view.undone)}"
+    yield f"job     {task.job_id}  {job_status or shown_status(job, view.undone)}"
     if answer := without_mark(view.answer):
         yield f"answer  {answer}"
     yield from _report_lines(task)
@@ -79,6 +80,15 @@ def task_lines(
     for ballot in (ballot for turn in (*continued, view) for ballot in turn.votes):
         yield f"vote    {ballot}".replace("\n", "\n          ")
     yield f"calls   {calls}"
+
+
+def _shows_goal(state: TaskState, goal: GoalView) -> bool:
+    """Return whether a task's own reason explains its goal's status. A later job or a drop outdates it."""
+    if goal.task_id != state.task.task_id or goal.earlier:
+        return False
+    if state.status is TaskStatus.DONE and goal.status in (GoalStatus.READY, GoalStatus.DONE):
+        return True
+    return goal.is_open or goal.is_unfinished
 
 
 def _report_lines(task: Task) -> Iterator[str]:

@@ -36,11 +36,10 @@ from codeconvoy.orchestrator.ui.cli.commands.why import why_lines
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
 from codeconvoy.orchestrator.views.history.history import causes_of
 from codeconvoy.orchestrator.views.jobs.as_json import job_json
-from codeconvoy.orchestrator.views.jobs.goals import goals_of
 from codeconvoy.orchestrator.views.jobs.job_report import report_of
 from codeconvoy.orchestrator.views.jobs.job_view import read_job_views
 from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
-from codeconvoy.orchestrator.views.results.inbox import read_inboxes
+from codeconvoy.orchestrator.views.results.inbox import goals_now, read_inboxes
 from codeconvoy.orchestrator.views.results.job_result import JobDiff, read_job_changes
 from codeconvoy.orchestrator.views.results.undone import undone_files
 from codeconvoy.orchestrator.views.tasks import drafts
@@ -573,7 +572,7 @@ def test_a_rescued_goal_has_its_drafts_report_and_names_what_is_left_out(jobs, m
 
     def caveats():
         [inbox] = jobs.wait(read_inboxes(jobs.fleet, [job]))
-        return inbox.history[0].view.caveats
+        return inbox.history[0].caveats
 
     monkeypatch.setattr(drafts, "latest_draft", latest_draft)
     monkeypatch.setattr(rescue, "read_draft", read_draft)
@@ -608,7 +607,7 @@ def test_the_views_show_an_undone_goal_and_an_undone_job(jobs):
         report = report_of(view, 0)
         assert values["status"] == report.status == "succeeded"  # programs rely on it
         assert report.undone == (values["undone"]["status"] if values["undone"] else "")
-        return view.status, [goal.state for goal in goals_of(view)], report.files
+        return view.status, [goal.status for goal in goals_now(view)], report.files
 
     assert shown() == ("succeeded", ["landed", "landed"], ("a.txt", "c.txt"))
     jobs.wait(undo(jobs.fleet, job, (), task_of(job, "a.txt")))
@@ -621,7 +620,7 @@ def test_the_views_show_an_undone_goal_and_an_undone_job(jobs):
     ]
     jobs.wait(undo(jobs.fleet, job, ()))
     assert shown() == ("dropped", ["undone", "undone"], ())
-    goal = goals_of(jobs.wait(read_job_views(jobs.fleet, [job]))[0])[0]
+    goal = goals_now(jobs.wait(read_job_views(jobs.fleet, [job]))[0])[0]
     assert {"status  dropped", f"job     {job.job_id}  dropped"} <= set(
         task_lines(goal.authors[0], (), (), goal)
     )

@@ -57,7 +57,7 @@ def history(jobs, ref="main"):
 
 
 def states(jobs):
-    return [goal.state.value for goal in jobs.wait(read_inbox(jobs.fleet, jobs.repo)).history]
+    return [goal.status.value for goal in jobs.wait(read_inbox(jobs.fleet, jobs.repo)).history]
 
 
 def assert_stays_applied(jobs):

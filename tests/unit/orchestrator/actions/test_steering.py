@@ -18,9 +18,9 @@ from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.job_file.loading import check, roles_asked, spec_of_goals
 from codeconvoy.orchestrator.job_file.task_commands import read_command
-from codeconvoy.orchestrator.views.jobs.goals import goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
+from codeconvoy.orchestrator.views.results.inbox import goals_now
 from codeconvoy.orchestrator.views.results.job_result import read_job_diff
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.errors import AgentError, BadInput
@@ -111,7 +111,7 @@ def test_tasks_are_stopped_and_continued_in_their_job_and_after_it(play):
             "one",
             "rest",
         }
-        assert [goal.reason.endswith(" (too slow)") for goal in goals_of(JobView(job))] == [0, 1, 1, 1, 0]
+        assert [goal.reason.endswith(" (too slow)") for goal in goals_now(JobView(job))] == [0, 1, 1, 1, 0]
         assert "had finished" in (await cancel_task(fleet, "one")).summary
         for name, reason in (("one", "is done"), ("last", "it needs 'two'")):
             with pytest.raises(BadInput, match=reason):

@@ -51,7 +51,7 @@ def inbox_of(jobs):
 
 
 def states(jobs):
-    return [goal_json(goal.view)["state"] for goal in inbox_of(jobs).goals]
+    return [goal_json(goal)["state"] for goal in inbox_of(jobs).goals]
 
 
 def now(jobs, job):

@@ -22,7 +22,6 @@ from codeconvoy.orchestrator.service.orchestrator import Orchestrator
 from codeconvoy.orchestrator.service.output_writer import OutputWriter
 from codeconvoy.orchestrator.service.spread import read_ordinals
 from codeconvoy.orchestrator.service.submissions import Submissions
-from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.job_view import read_job_view, with_absent_roles
 from codeconvoy.orchestrator.views.tasks.waiting import Observations, awaited_roles, standstill
 from codeconvoy.schemas.errors import BadInput
@@ -38,6 +37,7 @@ from codeconvoy.workers.roles.pools import NO_POOLS
 from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from tests.support.samples.submitted import submitted
+from tests.support.samples.summaries import named_rows
 from tests.support.worlds.job_world import EDITS_ONLY, JOB, JobWorld, spec
 from tests.support.worlds.memory_fleet import CODEC, MemoryFleet
 
@@ -155,7 +155,7 @@ def test_a_job_names_the_worker_that_its_pool_lacks(fleet):
     job = job_in("api").state
     reason = standstill(job, Observations(absent_roles=awaited_roles(job) - {"codex", "codex.web"}))
     assert reason == "No worker of role codex in pool api is running. Start one: convoy worker codex.api"
-    assert "convoy worker codex.api" in str(list(summary(asyncio.run(read_job_view(fleet, job)), 0)))
+    assert "convoy worker codex.api" in str(list(named_rows(asyncio.run(read_job_view(fleet, job)), 0)))
 
 
 def test_tasks_are_counted_by_pool_and_a_ceiling_pauses_all_pools():
@@ -195,7 +195,7 @@ def test_all_workers_that_a_job_lacks_in_its_pool_are_named_at_once(fleet):
     assert awaited_roles(job) == {"runner.api"}
     view = asyncio.run(read_job_view(fleet, job))
     api, _ = describe_pools(POOLS, (), [job])
-    for text in (view.standstill, str(list(summary(view, 0))), api.remedy):
+    for text in (view.standstill, str(list(named_rows(view, 0))), api.remedy):
         assert "convoy worker codex.api" in text
         assert "convoy worker runner.api" in text
         assert "merger" not in text

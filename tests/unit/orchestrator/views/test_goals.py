@@ -1,7 +1,8 @@
 """Each goal has one state and one reason, whatever tasks work for it."""
 
-from codeconvoy.orchestrator.views.jobs.goals import GoalState, goals_of
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.inbox import goals_now
 from codeconvoy.orchestrator.views.tasks.agent_phrases import describe_answer, describe_step, without_mark
 from codeconvoy.orchestrator.views.tasks.timeline import Timeline
 from codeconvoy.orchestrator.views.titles import goal_title, job_title, subject_of, task_title
@@ -25,28 +26,31 @@ def world_of(*goals: str, **fields: object) -> JobWorld:
     return JobWorld(spec(files=(), tasks=tasks, pipeline=EDITS_ONLY, **fields))
 
 
-def standings(world: JobWorld) -> list[tuple[GoalState, str]]:
+def standings(world: JobWorld) -> list[tuple[GoalStatus, str]]:
     timeline = Timeline(world.state.job_id)
     for fact in world.log:
         timeline.add(fact)
-    return [(goal.state, goal.reason) for goal in goals_of(JobView(world.state, timeline=timeline))]
+    return [(goal.status, goal.reason) for goal in goals_now(JobView(world.state, timeline=timeline))]
 
 
 def test_checks_and_merges_are_states_of_their_goal():
     world = world_of("Add paging\nin detail", "Rename TAX")
-    assert [goal.title for goal in goals_of(JobView(world.state))] == ["Add paging", "Rename TAX"]
-    assert standings(world) == [(GoalState.WAITING, "waiting")] * 2
+    assert [goal.title for goal in goals_now(JobView(world.state))] == ["Add paging", "Rename TAX"]
+    assert standings(world) == [(GoalStatus.WAITING, "waiting")] * 2
     world.imports()
     paging, rename = world.waiting()
     world.queues(paging)
     world.answer(rename, AnswerKind.SENT_BACK, check_output="E", **TAX_FAILS)
     assert standings(world) == [
-        (GoalState.LANDING, "waits for the check"),
-        (GoalState.SENT_BACK, "sent back: test_tax fails"),
+        (GoalStatus.BEING_CHECKED, "waits for the check"),
+        (GoalStatus.SENT_BACK, "sent back: test_tax fails"),
     ]
     world.answer(paging, result=Worked(), changed=("a.py", "b.py"))
     world.merges(rename := world.one(EditWork)[0])
-    assert standings(world) == [(GoalState.LANDED, "landed, 2 files"), (GoalState.LANDING, "being merged")]
+    assert standings(world) == [
+        (GoalStatus.READY, "ready, 2 files"),
+        (GoalStatus.BEING_CHECKED, "being merged"),
+    ]
     world.say(
         RoundAnswered(
             task_id=rename.task_id,
@@ -57,22 +61,22 @@ def test_checks_and_merges_are_states_of_their_goal():
             merged_by=Strategy.THREE_WAY,
         )
     )
-    assert standings(world)[1] == (GoalState.LANDED, "landed, merged with Add paging")
+    assert standings(world)[1] == (GoalStatus.READY, "ready, merged with Add paging")
 
 
 def test_reviews_belong_to_their_goal():
     world = world_of("Add paging", accept=AcceptSpec(reviewers=("ann", "bob"), arbiter="human"))
     world.imports()
     world.answer(world.one(EditWork)[0], AnswerKind.HELD, held=1)
-    assert standings(world) == [(GoalState.LANDING, "in review by ann, bob")]
+    assert standings(world) == [(GoalStatus.BEING_CHECKED, "in review by ann, bob")]
     world.votes(False)
     world.votes(False)
-    assert standings(world) == [(GoalState.SENT_BACK, "sent back: ann objects (it is wrong)")]
+    assert standings(world) == [(GoalStatus.SENT_BACK, "sent back: ann objects (it is wrong)")]
     world.answer(world.one(EditWork)[0], AnswerKind.HELD, held=2)
     world.votes(True)
     world.votes(False)
-    assert standings(world) == [(GoalState.NEEDS_YOU, "waits for your decision")]
-    (goal,) = goals_of(JobView(world.state))
+    assert standings(world) == [(GoalStatus.NEEDS_YOU, "waits for your decision")]
+    (goal,) = goals_now(JobView(world.state))
     assert [task.state.task.role for task in goal.helpers] == ["ann", "bob", "ann", "bob", "human"]
 
 
@@ -86,8 +90,8 @@ def test_a_file_whose_change_was_taken_back_has_not_landed():
     world.cancel()
     world.answer_voids()
     rejected, failed, stopped = standings(world)
-    assert (rejected[0], stopped[0]) == (GoalState.FAILED, GoalState.STOPPED)
-    assert failed == (GoalState.FAILED, "failed: openai: HTTP 401: wrong key")
+    assert (rejected[0], stopped[0]) == (GoalStatus.FAILED, GoalStatus.STOPPED)
+    assert failed == (GoalStatus.FAILED, "failed: openai: HTTP 401: wrong key")
 
 
 def test_a_code_survives_further_rounds_and_an_escalation():
@@ -107,7 +111,7 @@ def test_a_reason_without_a_code_is_shown_as_it_is_and_clears_the_earlier_code()
     world.imports()
     world.answer(world.one(EditWork)[0], AnswerKind.SENT_BACK, check_output="E", **TAX_FAILS)
     world.void(world.one(EditWork)[0], "in 3 rounds: the check fails with its edits: a failed\nmore")
-    (goal,) = goals_of(JobView(world.state))
+    (goal,) = goals_now(JobView(world.state))
     assert goal.detail == "in 3 rounds: the check fails with its edits: a failed"
     assert goal.reason == f"failed: {goal.detail}"
 
@@ -130,14 +134,14 @@ def test_a_queued_change_shows_why_the_gate_has_put_it_off_and_no_earlier_delay(
     (paging,) = world.waiting()
     world.delay(paging, "HTTP 503")
     world.queues(paging)
-    assert standings(world) == [(GoalState.LANDING, "waits for the check")]
+    assert standings(world) == [(GoalStatus.BEING_CHECKED, "waits for the check")]
     world.delay(paging, "it makes the check slower")
-    assert standings(world) == [(GoalState.LANDING, "it makes the check slower")]
+    assert standings(world) == [(GoalStatus.BEING_CHECKED, "it makes the check slower")]
 
 
 def test_a_goal_and_its_task_and_its_job_have_one_title():
     world = world_of("<!-- Why? -->\n## Title\nKeep `*a*` in __init__.py", goal="")
-    assert [goal.title for goal in goals_of(JobView(world.state))] == ["Keep *a* in __init__.py"]
+    assert [goal.title for goal in goals_now(JobView(world.state))] == ["Keep *a* in __init__.py"]
     world.imports()
     (task,) = world.waiting()
     titles = {job_title(world.state), goal_title(task), subject_of(task)}

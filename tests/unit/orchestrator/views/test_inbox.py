@@ -18,11 +18,10 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows_of_job
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.orchestrator.views.jobs.as_json import job_json
-from codeconvoy.orchestrator.views.jobs.goals import goals_of
 from codeconvoy.orchestrator.views.jobs.job_report import report_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job, find_job_or_task
-from codeconvoy.orchestrator.views.results.inbox import BranchInbox, read_inbox, read_inboxes
+from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now, read_inbox, read_inboxes
 from codeconvoy.orchestrator.views.results.job_result import read_job_changes
 from codeconvoy.orchestrator.views.results.job_step import step_of
 from codeconvoy.orchestrator.views.results.whole_result import read_whole_result
@@ -55,7 +54,7 @@ def inbox_of(jobs: DailyJobs) -> BranchInbox:
 
 
 def states(jobs: DailyJobs) -> dict[str, str]:
-    return {goal.title: goal.state for goal in inbox_of(jobs).kept_goals}
+    return {goal.title: goal.status for goal in inbox_of(jobs).kept_goals}
 
 
 def drop(jobs: DailyJobs, title: str) -> None:
@@ -84,7 +83,7 @@ def test_the_goals_of_several_jobs_are_one_result_until_git_has_them(jobs, way):
     jobs.run("c.txt", "3\n")
     inbox = inbox_of(jobs)
     assert states(jobs) == {"c.txt": "ready"}
-    assert [goal.result for goal in inbox.goals_of_job(inbox.views[0].job.job_id)] == ["applied"]
+    assert [goal.status for goal in inbox.goals_of_job(inbox.views[0].job.job_id)] == ["applied"]
 
 
 def test_each_look_reads_the_reflogs_once_for_all_workspaces(jobs, monkeypatch):
@@ -106,7 +105,7 @@ def test_only_the_goal_that_conflicts_with_a_commit_says_so(jobs):
     jobs.run("b.txt", "2\n")
     commit(jobs.repo, {"b.txt": b"mine\n"})
     inbox = inbox_of(jobs)
-    assert [goal.detail for goal in inbox.goals] == ["ready, 1 file", "conflicts with main in b.txt"]
+    assert [goal.phrase for goal in inbox.goals] == ["ready, 1 file", "conflicts with main in b.txt"]
     assert inbox.next_step.command == "convoy update"
 
 
@@ -132,12 +131,12 @@ def test_an_undone_goal_is_shown_for_as_long_as_the_branch_has_it(jobs):
     branch, _ = jobs.run("a.txt", "1\n")
     git(jobs.repo, "merge", branch)
     drop(jobs, "a.txt")
-    assert [goal.detail for goal in inbox_of(jobs).goals] == ["dropped, but still on main"]
+    assert [goal.phrase for goal in inbox_of(jobs).goals] == ["dropped, but still on main"]
     assert inbox_of(jobs).next_step.command == "convoy apply"
     git(jobs.repo, "merge", branch)
     inbox = inbox_of(jobs)
-    assert [goal.detail for goal in inbox.goals] == ["dropped"]
-    assert [(goal.label, goal.phrase) for goal in goals_of(inbox.views[0])] == [("dropped", "dropped")]
+    assert [goal.phrase for goal in inbox.goals] == ["dropped"]
+    assert [(goal.label, goal.phrase) for goal in goals_now(inbox.views[0])] == [("dropped", "dropped")]
     assert "dropped   “a.txt”" in map(str, status_screen(inbox, 0, 80, 24))
     assert states(jobs) == {}
 
@@ -168,7 +167,7 @@ def test_a_dropped_goal_is_neither_advertised_nor_retried_with_its_job(jobs):
     assert inbox_of(jobs).progress == "1 of 3 ready"
     assert inbox_of(jobs).next_step.command == "convoy retry first"
     drop(jobs, "b.txt")
-    assert states(jobs) == {"a.txt": "ready", "c.txt": "stopped"}
+    assert states(jobs) == {"a.txt": "ready", "c.txt": "failed"}
     job = jobs.end_of(job.job_id)
     assert [task.path for task in jobs.wait(plan_retry(jobs.fleet, job)).tasks] == ["c.txt"]
     drop(jobs, "c.txt")
@@ -258,7 +257,7 @@ def test_a_refused_undo_names_only_the_goal_that_has_built_on_its_lines(jobs):
     for text in ("one\n\n\n\nx\n", "1\n\n\n\nx\n", "1\n\n\n\ny\n", "2\n\n\n\ny\n", "2\n\n\n\nz\n"):
         jobs.run("a.txt", text)
     _, goal, _, builder, _ = inbox_of(jobs).goals
-    for state in (goal.view.authors[0].state, None):
+    for state in (goal.authors[0].state, None):
         with pytest.raises(BadInput, match=f"the later work is {builder.goal_id[:8]} “[^“]*$"):
             jobs.wait(undo(jobs.fleet, goal.job, (), state))
 
@@ -297,7 +296,7 @@ def test_dropping_a_stopped_follow_up_spares_the_earlier_work_of_its_goal(jobs):
     goal_id = inbox_of(jobs).goals[0].goal_id
     failing.add("a.txt")
     jobs.wait(jobs.fleet.do("second", jobs.wait(tell(jobs.fleet, goal_id, "More")).successor))
-    detail = inbox_of(jobs).goals[0].detail
+    detail = inbox_of(jobs).goals[0].phrase
     assert detail.startswith("follow-up failed")
     assert detail.endswith("; earlier work ready")
     drop(jobs, "a.txt")
@@ -317,23 +316,23 @@ def test_a_goal_counts_the_files_of_all_its_jobs_once(jobs):
     jobs.write = lambda context: Edits((FileEdit("a.txt", b"newer\n"),))
     follow_up = jobs.wait(tell(jobs.fleet, inbox_of(jobs).goals[0].goal_id, "More")).successor
     second = jobs.wait(jobs.fleet.do("second", follow_up))
-    assert [goal.phrase for goal in goals_of(JobView(second))] == ["ready, 1 file in this job"]
-    assert [goal.detail for goal in inbox_of(jobs).goals] == ["ready, 3 files"]
+    assert [goal.phrase for goal in goals_now(JobView(second))] == ["ready, 1 file in this job"]
+    assert [goal.phrase for goal in inbox_of(jobs).goals] == ["ready, 3 files"]
     jobs.write = lambda context: Edits(())
     question = jobs.wait(tell(jobs.fleet, inbox_of(jobs).goals[0].goal_id, "Why?")).successor
     jobs.wait(jobs.fleet.do("third", question))
     [goal] = inbox_of(jobs).goals
-    assert goal.view.with_moves([("a.txt", "b.txt")]).phrase == "ready, 2 files"
+    assert goal.with_moves([("a.txt", "b.txt")]).phrase == "ready, 2 files"
 
 
 def test_a_follow_up_does_not_hide_that_its_goal_has_weakened_tests(jobs):
     commit(jobs.repo, {"test_a.py": b"def test_a():\n    assert 1 + 1 == 2\n"})
     jobs.run("test_a.py", "A = 1\n")
     (goal,) = inbox_of(jobs).goals
-    assert goal.detail == "ready, with weakened tests"
+    assert goal.phrase == "ready, with weakened tests"
     jobs.write = lambda context: Edits((FileEdit("test_a.py", b"A = 2\n"),))
     finish(jobs, jobs.wait(tell(jobs.fleet, goal.goal_id, "More")).successor, "second")
-    assert [goal.detail for goal in inbox_of(jobs).goals] == ["ready, with weakened tests in an earlier job"]
+    assert [goal.phrase for goal in inbox_of(jobs).goals] == ["ready, with weakened tests in an earlier job"]
 
 
 def test_status_names_no_result_branch_until_git_has_one(tmp_path):

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, check_here
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.ui.board.pages.result import ShownResult
-from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.as_json import job_json
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.orchestrator.views.results.job_result import read_job_changes
@@ -19,6 +18,7 @@ from codeconvoy.schemas.results import Asked
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from tests.support.fakes.host_sandbox import run_checks_on_host
 from tests.support.samples.git_repos import commit, git, repository
+from tests.support.samples.summaries import named_rows
 from tests.support.week.front_ends import agreed_command
 from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
 
@@ -140,7 +140,7 @@ def test_separate_jobs_are_tried_one_by_one_and_then_told(jobs):
 
 def last_screen(jobs):
     inbox = jobs.wait(read_inbox(jobs.fleet, jobs.repo))
-    return dict(summary(inbox.views[-1], 0, inbox=inbox))
+    return dict(named_rows(inbox.views[-1], 0, inbox=inbox))
 
 
 @pytest.mark.extended

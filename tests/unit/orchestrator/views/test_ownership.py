@@ -72,7 +72,7 @@ def status(jobs):
 
 
 def details(jobs):
-    return [goal.detail for goal in status(jobs).history]
+    return [goal.phrase for goal in status(jobs).history]
 
 
 def steer(jobs):
@@ -208,7 +208,7 @@ def test_a_goal_stays_failed_if_the_other_goal_of_its_job_is_dropped(jobs, agent
     else:
         job = jobs.run(A, "list:line9>toll!")
         a, b = goal_ids(job).values()
-    before = status(jobs).find_goal(b).detail
+    before = status(jobs).find_goal(b).phrase
     jobs.undo(a)
     inbox = status(jobs)
     failed = inbox.find_goal(b)
@@ -226,7 +226,7 @@ def test_a_failed_follow_up_stays_failed_if_other_goals_move(jobs, agent, move):
     a, b, _ = run_each(jobs, A, B, C)
     review(jobs, {a: "list:tax>vat", b: "list:fee>toll!"})
     move(jobs, a)
-    assert status(jobs).find_goal(b).detail.startswith("follow-up failed")
+    assert status(jobs).find_goal(b).phrase.startswith("follow-up failed")
     agent.is_able = True
     retry(jobs, b)
     jobs.apply()

@@ -1,5 +1,8 @@
 """What people and programs see of a plan."""
 
+import asyncio
+from unittest.mock import AsyncMock, Mock
+
 import pytest
 from msgspec.structs import replace
 from rich.console import Console
@@ -8,19 +11,21 @@ from codeconvoy.orchestrator.actions.continuing.leftovers import Leftovers
 from codeconvoy.orchestrator.ui.board.pages.job_lanes import lanes_of
 from codeconvoy.orchestrator.ui.board.pages.task import conversation_of
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
+from codeconvoy.orchestrator.ui.cli.commands import tasks as tasks_command
 from codeconvoy.orchestrator.ui.cli.live.goal_pages import plan_texts
 from codeconvoy.orchestrator.ui.cli.terminal.brief_summary import brief_summary
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events, lasting_notices
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import requests_of
 from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
-from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
+from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
-from codeconvoy.orchestrator.views.jobs.goals import goals_of, progress
+from codeconvoy.orchestrator.views.jobs.goals import progress
 from codeconvoy.orchestrator.views.jobs.job_report import events_between, report_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.jobs.plan import plan_of
 from codeconvoy.orchestrator.views.needs_person.person_requests import request_of_task
 from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
+from codeconvoy.orchestrator.views.results.inbox import goals_now
 from codeconvoy.orchestrator.views.results.summary import summarize, summarize_job
 from codeconvoy.orchestrator.views.tasks.waiting import Observations
 from codeconvoy.orchestrator.views.titles import task_title
@@ -31,6 +36,7 @@ from codeconvoy.schemas.parts.project_setup import CheckCounts
 from codeconvoy.schemas.results import Planned, Published
 from codeconvoy.schemas.tasks import PlanWork
 from codeconvoy.schemas.workspace.state import GateState
+from tests.support.samples.summaries import named_rows
 from tests.support.worlds.job_world import cast, spec
 from tests.support.worlds.plan_world import PlanWorld, given_up, planned, revised, step
 
@@ -46,7 +52,7 @@ REVISION = "revision 1 (added c; withdrew b): my reason"
 
 def shown(world, gate=None):
     view = JobView(world.state, Observations(gate=gate))
-    return [line.plain for line in screen(view, goals_of(view), world.now, 100, 24)]
+    return [line.plain for line in screen(view, goals_now(view), world.now, 100, 24)]
 
 
 def on_board(world):
@@ -101,7 +107,7 @@ def test_screens_show_the_planner_at_work_and_its_revision():
     assert REVISION in everyday_events(before, after)
     assert REVISION in map(str, events_between(report_of(before, 0), report_of(after, 0)))
     assert REVISION not in map(str, events_between(report_of(after, 0), report_of(after, 0)))
-    assert ("revised", REVISION) in summary(after, 0)
+    assert ("revised", REVISION) in named_rows(after, 0)
     assert REVISION in on_board(world)
 
 
@@ -115,17 +121,35 @@ def test_the_check_and_the_final_turn_are_neither_goals_nor_a_second_plan():
     assert "  the planner compares the result with the request" in shown(world)
     assert list(everyday_events(before, view)) == ["the planner compares the result with the request"]
     assert list(everyday_events(view, view)) == []
-    assert (progress(goals_of(view)), requests_of(view)) == ("2 of 2 ready", [])
+    assert (progress(goals_now(view)), requests_of(view)) == ("2 of 2 ready", [])
     titles = [task_title(world.state.tasks[turn]) for turn in world.state.planning.turns]
     assert titles == ["comparison with the request", "review of the plan", "plan"]
 
 
 def test_a_withdrawn_step_is_no_goal_but_keeps_its_lane():
     view = JobView(revised().state)
-    assert [goal.title for goal in goals_of(view)] == ["Add a", "Add c"]
+    assert [goal.title for goal in goals_now(view)] == ["Add a", "Add c"]
     lanes = [(lane.task.state.name, lane.status) for lane in lanes_of(view, 100) if lane.task.state.name]
     assert lanes[2:] == [("b", "withdrawn")]
     assert view.troubles == []
+
+
+def test_the_list_of_tasks_and_the_page_of_one_agree_on_a_withdrawn_step():
+    view = JobView(revised().state)
+    (task,) = (task for task in view.tasks if task.state.name == "b")
+    assert "withdrawn" in tasks_command._row(task, 8)
+    assert any(line.startswith("status  withdrawn") for line in task_lines(task, ()))
+    assert (view.unit_counts["given_up"], view.unit_counts.get("failed")) == (1, None)
+
+
+def test_each_turn_of_a_planner_is_listed_with_an_id_that_shows_it(monkeypatch):
+    job = revised().state
+    turns = [JobView(job).task(job.tasks[task_id]) for task_id in job.planning.turns]
+    assert len(turns) > 1
+    monkeypatch.setattr(tasks_command, "find_task", AsyncMock(return_value=(job, turns[0].state)))
+    for turn in turns:
+        listed_id = tasks_command._row(turn, 8)[0]
+        assert asyncio.run(tasks_command._find_listed_task(Mock(), listed_id))[1] is turn.state
 
 
 def test_what_a_withdrawn_step_has_landed_stays_a_goal():
@@ -134,7 +158,7 @@ def test_what_a_withdrawn_step_has_landed_stays_a_goal():
     world.revises(messages={"b": "More"})
     world.fails("b")
     world.revises(withdrawn=("b",))
-    assert goals_of(JobView(world.state))[1].phrase == "ready, 1 file; the rest was withdrawn by the planner"
+    assert goals_now(JobView(world.state))[1].phrase == "ready, 1 file; the rest was withdrawn by the planner"
 
 
 def test_a_message_of_the_planner_has_its_name():
@@ -150,7 +174,7 @@ def test_the_verdict_comes_first_everywhere():
     view = JobView(world.state)
     points = [(str(point.kind), point.text) for point in summarize_job(view, None, 0).points]
     assert points == [("not met", "no refunds"), ("planner", "my reason")]
-    assert "no refunds" not in str(list(summary(view, 0)))
+    assert "no refunds" not in str(list(named_rows(view, 0)))
     assert "no refunds" in on_board(world)
     published = Published(branch="out", commit="c", base_commit="b", commits=2, change=2)
     pull = WorkspaceReport([world.state], published, set(world.state.tasks))
@@ -168,7 +192,7 @@ def test_a_retry_outdates_the_verdict():
     world.ends(JobStatus.PARTIAL)
     retry = PlanWorld(Leftovers(world.state, world.state.spec, {}, (), ()).plan())
     views = [JobView(world.state), JobView(replace(retry.state, job_id="retry"))]
-    assert summarize(goals_of(views[0]), views, 0).points == []
+    assert summarize(goals_now(views[0]), views, 0).points == []
 
 
 @pytest.mark.parametrize("height", [24, 60])

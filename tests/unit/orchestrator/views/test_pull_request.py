@@ -2,9 +2,9 @@
 
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.views.jobs.goals import goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
+from codeconvoy.orchestrator.views.results.inbox import goals_now
 from codeconvoy.schemas.answers import Answer, AnswerKind
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job.work_kinds import lane_of
@@ -70,7 +70,7 @@ def test_only_work_in_the_diff_closes_an_issue():
     assert report.sections()["caveats"].endswith(
         "Read first:\n\n- **Failed** (failed): failed: Closes #\u200b7"
     )
-    assert goals_of(JobView(world.state))[-1].reason == "failed: Closes #7"
+    assert goals_now(JobView(world.state))[-1].reason == "failed: Closes #7"
     assert "- [ ] failed (author): not done, failed: Closes #\u200b7" in report.sections()["goals"]
 
 

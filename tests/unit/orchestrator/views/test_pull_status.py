@@ -18,7 +18,6 @@ from codeconvoy.orchestrator.ui.cli.common import Output
 from codeconvoy.orchestrator.ui.cli.groups import commands as group_commands
 from codeconvoy.orchestrator.ui.cli.pulls import fixes as fix_watching
 from codeconvoy.orchestrator.ui.cli.terminal.group_table import group_lines
-from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.orchestrator.upkeep.pull_requests import poller
 from codeconvoy.orchestrator.views.groups.group import awaits_ci, view_group
@@ -42,7 +41,7 @@ from codeconvoy.schemas.parts.queue_records import PullEntry
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.results import PullRequestLink
 from tests.support.samples.git_repos import commit, repository
-from tests.support.samples.summaries import status_screen
+from tests.support.samples.summaries import named_rows, status_screen
 from tests.support.worlds.daily_jobs import daily_jobs
 
 URL = "https://forge.example/shop/pulls/7"
@@ -184,7 +183,7 @@ def test_a_job_is_a_success_only_once_ci_is_green(jobs):
     jobs.wait(jobs.fleet.tell(job.job_id, PullLinked(link=LINK)))
     inbox = inbox_after(jobs, job, "ci", detail="lint is running")
     (view,) = inbox.views
-    for screen in (status_screen(inbox, 300_001, 200, 50), summary(view, 300_001)):
+    for screen in (status_screen(inbox, 300_001, 200, 50), named_rows(view, 300_001)):
         text = " ".join(map(str, screen))
         assert "waits for CI: lint is running (reported 5 min ago)" in text
         assert "succeeded" not in text
@@ -197,7 +196,7 @@ def test_a_job_is_a_success_only_once_ci_is_green(jobs):
     for check, note in (("", "CI is the only check"), ("make", "a local check ran first")):
         spec = replace(job.spec, check=check, pull_request=LINK.settings)
         unread = JobView(replace(job, spec=spec, published=replace(job.published, pull_request=LINK)))
-        rows = dict(summary(unread, 0))
+        rows = dict(named_rows(unread, 0))
         assert unread.status == "pushed"
         assert note in rows["check"]
         assert rows["next"] == f"convoy watch {job.job_id[:8]}"
@@ -210,8 +209,8 @@ def test_the_goals_that_a_merged_pull_request_had_are_not_offered(jobs):
     assert len(inbox_after(jobs, pushed, "closed").to_apply) == 3
     inbox = inbox_after(jobs, pushed, "merged")
     assert [goal.title for goal in inbox.to_apply] == ["late.txt"]
-    assert inbox.goals[0].detail == "merged in pull request #7"
-    assert {dict(summary(view, 0, inbox=inbox))["next"] for view in inbox.views} == {"convoy apply"}
+    assert inbox.goals[0].phrase == "merged in pull request #7"
+    assert {dict(named_rows(view, 0, inbox=inbox))["next"] for view in inbox.views} == {"convoy apply"}
     assert inbox.result_job.job_id == late.job_id
 
 
@@ -223,11 +222,11 @@ def test_the_forge_decides_the_state_of_goals_and_not_the_clone(jobs):
     conflict = PullObservation(state=PullRequestState.OPEN, needs_base=True)
     for stage, seen, expected in (
         ("review", None, ("ready", "reviewer", 0)),
-        ("conflict", conflict, ("conflicts", "user", 1)),
+        ("conflict", conflict, ("in conflict", "user", 1)),
         ("closed", None, ("dropped", None, 0)),
     ):
         inbox = inbox_after(jobs, job, stage, seen=seen)
-        assert (inbox.goals[0].state, inbox.pulls[0].turn, len(inbox.to_update)) == expected
+        assert (inbox.goals[0].status, inbox.pulls[0].turn, len(inbox.to_update)) == expected
 
 
 def linked_job(jobs, path, number, **fields):

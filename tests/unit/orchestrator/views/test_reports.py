@@ -10,10 +10,11 @@ from codeconvoy.orchestrator.service.updates import updates_between
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.orchestrator.views.jobs.as_json import job_json, task_json
-from codeconvoy.orchestrator.views.jobs.goals import GoalState, goals_of
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus
 from codeconvoy.orchestrator.views.jobs.job_report import events_between, report_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
+from codeconvoy.orchestrator.views.results.inbox import goals_now
 from codeconvoy.schemas.job.steering.follow_up import with_tasks
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import HumanSpec, RetriedTask, Retry, TaskSpec
@@ -47,7 +48,7 @@ class ThreeGoals(JobWorld):
 
 def test_a_blocked_goal_needs_the_user_and_gets_no_further_round():
     world = ThreeGoals(deadline_seconds=1)
-    assert goals_of(JobView(world.state))[2].state is GoalState.NEEDS_YOU
+    assert goals_now(JobView(world.state))[2].status is GoalStatus.NEEDS_YOU
     world.pass_deadline()
     assert [task.goal for task in world.waiting()] == ["Tax", "Coupons"]
     world.finish()
@@ -74,7 +75,7 @@ def test_programs_and_the_task_get_the_whole_report():
     world = ThreeGoals()
     running = world.state
     view = world.finish()
-    task = goals_of(view)[1].authors[0]
+    task = goals_now(view)[1].authors[0]
     client = report_of(view, world.now)
     *_, ended = updates_between(running, world.state)
     assert client.goals[1].report == ended.goals[1].report == task_json(task)["report"] == HALF
@@ -117,7 +118,7 @@ def test_a_pull_request_has_the_caveats_that_a_follow_up_has_left():
 def test_an_incomplete_goal_looks_different(is_incomplete):
     world = ThreeGoals()
     view = world.finish(AgentReport(caveats=HALF.caveats, is_incomplete=is_incomplete, earlier=("Old.",)))
-    goal = goals_of(view)[1]
+    goal = goals_now(view)[1]
     screen = "\n".join(line.plain for line in last_screen(view, None, world.now, Console(width=80)))
     pull = WorkspaceReport([view.job], view.job.published, {world.half.task_id}).sections()
     for text in (screen, goal.label, pull["caveats"], pull["goals"]):
@@ -132,7 +133,10 @@ def test_a_goal_is_ready_with_its_caveats_after_a_mere_question():
     later = JobWorld(plan_follow_up([world.finish().job], {world.half.task_id: "Why?"}, "ann"))
     later.imports()
     later.answer(later.waiting()[0], result=Worked(delivered=1, summary="ANSWER: For speed."))
-    assert goals_of(JobView(later.state))[0].as_ready("1 file").phrase == "ready with 1 caveat, 1 file"
+    assert (
+        goals_now(JobView(later.state))[0].with_status(GoalStatus.READY, "1 file").phrase
+        == "ready with 1 caveat, 1 file"
+    )
 
 
 def test_the_reports_of_hundreds_of_goals_fit_into_a_retry():

@@ -17,9 +17,8 @@ from codeconvoy.orchestrator.ui.board.pages import result as result_page
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.ui.cli.commands import jobs as jobs_command
 from codeconvoy.orchestrator.ui.cli.terminal.result_summary import summary_lines
-from codeconvoy.orchestrator.ui.cli.terminal.summary import summary as job_rows
 from codeconvoy.orchestrator.views.jobs.cost import total_seconds
-from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, ResultState
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, view_with_changes
 from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
 from codeconvoy.orchestrator.views.results import diff_size, read_first
@@ -50,7 +49,7 @@ from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.schemas.workspace.state import NEW_GATE
 from tests.support.fakes.host_sandbox import run_checks_on_host
 from tests.support.samples.git_repos import repository
-from tests.support.samples.summaries import last_screen, piped_rows, status_screen
+from tests.support.samples.summaries import last_screen, named_rows, piped_rows, status_screen
 from tests.support.worlds.board_visits import visit
 from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
@@ -156,9 +155,8 @@ def test_a_meeting_with_a_commit_names_that():
 @pytest.mark.parametrize("dropped", [0, 1])
 def test_a_meeting_ends_if_either_goal_is_dropped(dropped):
     inbox = with_meeting(result_of({"a": {}, "b": {}}))
-    goals = [goal.view for goal in inbox.goals]
-    goals[dropped] = dataclasses.replace(goals[dropped], state=GoalState.UNDONE)
-    assert goals[dropped].result is ResultState.DROPPED
+    goals = list(inbox.goals)
+    goals[dropped] = goals[dropped].with_status(GoalStatus.DROPPED)
     assert summarize(goals, inbox.views, 0).points == []
 
 
@@ -314,6 +312,7 @@ def test_no_front_end_lacks_a_warning(jobs, monkeypatch, red_branch, absent):
 
     # A campaign, a failure and a partial drop need other jobs, and reach the front ends in the same list.
     kinds = set(PointKind) - {absent, PointKind.SILENCED, PointKind.FAILED, PointKind.DROPPED}
+    kinds -= {PointKind.NEEDS_YOU, PointKind.IN_CONFLICT}
     page = Renderer(str, is_read_only=False).page(visit(jobs, ended, result_page.show))
     pull = WorkspaceReport([job], published, set(job.tasks), gate=gate, changes=changes).sections()
     status = status_screen(inbox, 0, 10_000, None)
@@ -346,10 +345,10 @@ def test_no_front_end_lacks_a_warning(jobs, monkeypatch, red_branch, absent):
 
 def test_moves_change_only_a_count_of_files_that_a_ready_goal_states():
     moves = [("old.txt", "new.txt")]
-    goal = GoalView("Move it", GoalState.LANDED, "").across_jobs({"old.txt", "new.txt", "user.py"}, ())
-    moved = goal.with_moves(moves)
-    assert (moved.phrase, moved.reason) == ("ready, 2 files", "landed, 3 files")
-    applied = goal.standing_as(ResultState.APPLIED)
+    (ready,) = result_of({"Move it": {}}).goals
+    goal = dataclasses.replace(ready, detail="3 files", paths={"old.txt", "new.txt", "user.py"})
+    assert goal.with_moves(moves).phrase == "ready, 2 files"
+    applied = goal.with_status(GoalStatus.APPLIED)
     for other in (applied, dataclasses.replace(goal, detail="with weakened tests")):
         assert other.with_moves(moves) is other
 
@@ -364,14 +363,14 @@ def test_a_moved_file_counts_once_and_is_not_new(jobs, monkeypatch):
         measured = jobs.wait(diff_size.with_diff_size(jobs.fleet, unmeasured, subject))
         size = measured.size
         assert size == DiffSize(1, 1, 0, [("old.txt", "new.txt")])
-        assert [(row.detail, row.goal.phrase) for row in measured.rows] == [("1 file", "ready, 1 file")]
+        assert [(goal.short_phrase, goal.phrase) for goal in measured.goals] == [("1 file", "ready, 1 file")]
     others = DiffSize(3, moves=[("old.txt", "of another goal.txt")])
-    assert summary.with_size(others).rows == summary.rows
+    assert summary.with_size(others).goals == summary.goals
     page = Renderer(str, is_read_only=False).page(visit(jobs, job, result_page.show))
     assert 'title="coder: 1 file"' in page
     assert "2 files" not in page
     view = JobView(with_goals(job, {"move": {"result": Worked(new_files=("new.txt",))}}))
-    rows = dict(job_rows(view, 0, moves=size.moves))
+    rows = dict(named_rows(view, 0, moves=size.moves))
     assert (rows["moved"], rows.get("new")) == ("old.txt to new.txt", None)
     monkeypatch.setattr(diff_size, "measure_diff", AsyncMock(side_effect=NotCopied))
     assert jobs.wait(diff_size.with_diff_size(jobs.fleet, summary, inbox)) is summary, "no fleet is started"
@@ -387,7 +386,7 @@ def test_a_follow_up_keeps_the_findings_of_earlier_jobs_and_adds_to_the_cost(job
     monkeypatch.setattr(inboxes, "_read_view", read_view)
     inbox = jobs.wait(read_inbox(jobs.fleet, jobs.repo))
     for summary, usd in ((summarize_result(inbox, 0), 2), (summarize_job(inbox.views[1], inbox, 0), 1)):
-        assert (summary.usd, summary.rows[0].usd) == (usd, usd)
+        assert (summary.usd, summary.goals[0].usd) == (usd, usd)
         assert summary.points[0].kind is PointKind.WEAKENED
 
 
@@ -455,7 +454,7 @@ def test_a_result_costs_what_its_jobs_and_their_plans_have_cost(capsys):
     inbox = dataclasses.replace(inbox, views=[job], plans=[plan])
     assert [text for text, _ in summarize_result(inbox, 0).verdict][-2:] == ["$0.85", "3:00"]
     assert summarize_result(inbox, 0, earlier=[]).usd == 0
-    jobs_command._print_jobs([(job, []), (plan, [])], {})
+    jobs_command._print_jobs([(job, None), (plan, None)], {})
     heading, first, _, total = capsys.readouterr().out.splitlines()
     assert heading.split()[1] == "started"
     assert re.match(r"job +(Jan 01|Dec 31) \d\d:\d\d  succeeded", first)
@@ -475,7 +474,7 @@ def test_a_result_has_only_the_plans_for_its_own_branch_and_owner(jobs):
 def test_an_incomplete_goal_stays_marked_after_it_is_applied():
     inbox = result_of({"half": {"report": AgentReport(is_incomplete=True)}})
     (goal,) = inbox.goals
-    applied = dataclasses.replace(goal, view=goal.view.standing_as(ResultState.APPLIED))
+    applied = goal.with_status(GoalStatus.APPLIED)
     lines = status_screen(dataclasses.replace(inbox, history=[applied]), 0, 80, 24)
     assert "1 of 1 applied, 1 of them incomplete" in lines[0].plain
     assert lines[1].plain.startswith("  ! half  incomplete; applied")
@@ -501,7 +500,7 @@ def test_changed_files_are_counted_by_role_only_if_there_are_several(monkeypatch
     (view,) = result_of({"a": {}}).views
     for changed, row in (({}, None), ({"one": {"a"}, "two": {"a", "b"}}, "files by role: one 1, two 2")):
         monkeypatch.setattr(JobView, "files_changed", changed)
-        assert dict(job_rows(view, 0)).get("changed") == row
+        assert dict(named_rows(view, 0)).get("changed") == row
 
 
 def test_a_point_is_listed_once_for_each_goal():
@@ -515,4 +514,4 @@ def test_the_link_to_a_goal_opens_the_page_that_has_it(jobs, monkeypatch):
     monkeypatch.setattr(result_page, "GOALS_PER_PAGE", 1)
     job = jobs.run("a", "b")
     values = visit(jobs, job, result_page.show, goal=goal_ids(job)["b"]).values
-    assert [goal.title for goal, _ in values["goals"]] == ["b"]
+    assert [goal.title for goal in values["goals"]] == ["b"]

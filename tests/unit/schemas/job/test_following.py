@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.views.jobs.goals import goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.inbox import goals_now
 from codeconvoy.orchestrator.views.results.result_goals import follow_goals
 from codeconvoy.orchestrator.views.tasks.waiting import Observations, awaited_roles, standstill
 from codeconvoy.orchestrator.views.titles import reason_of
@@ -122,7 +122,7 @@ def test_the_goals_of_later_waves_are_counted_once(world):
     later = change("second", 2, "a"), change("first", 3, "a"), change("second", 4, "a")
     answer_import(world, change("first", 1, "a"), *later)
     view = JobView(world.state)
-    assert [goal.title for goal in goals_of(view)] == ["first", "second", "own"]
+    assert [goal.title for goal in goals_now(view)] == ["first", "second", "own"]
     in_result = [followed.view.title for followed in follow_goals([view], {}, "main")]
     assert in_result == ["first", "own"], "the result has the second goal from its earlier job"
 

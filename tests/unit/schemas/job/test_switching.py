@@ -1,8 +1,8 @@
 """A goal has its own agent, model and effort, which a user can change while its job runs."""
 
 from codeconvoy.orchestrator.job_file.loading import roles_asked
-from codeconvoy.orchestrator.views.jobs.goals import goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.inbox import goals_now
 from codeconvoy.schemas.job.steering.follow_up import follow_up
 from codeconvoy.schemas.job_facts import AgentChosen, ModelCalled
 from codeconvoy.schemas.parts.agent_choice import AgentChoice
@@ -16,7 +16,7 @@ def choose(job, name, choice=CODEX):
 
 
 def who(job):
-    return [str(view.who) for view in goals_of(JobView(job.state))]
+    return [str(view.who) for view in goals_now(JobView(job.state))]
 
 
 def test_a_task_replaces_the_values_of_its_job_also_in_a_follow_up():

@@ -2,7 +2,6 @@
 
 import pytest
 
-from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.as_json import job_json
 from codeconvoy.orchestrator.views.jobs.avoidable_cost import avoidable_line
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
@@ -15,6 +14,7 @@ from codeconvoy.schemas.job_spec import Pipeline, TaskSpec
 from codeconvoy.schemas.parts.paid_turns import MAX_TURN_PATHS, TurnCause, TurnCosts, TurnReason
 from codeconvoy.schemas.results import Reviewed
 from codeconvoy.schemas.tasks import EditWork, ReviewWork, Task
+from tests.support.samples.summaries import named_rows
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 CONFLICT = {"contested": ("urls.py",), "strategies": (Strategy.REWORK,)}
@@ -117,7 +117,7 @@ def pay_turn(world: JobWorld, reason: TurnReason, usd: float, expired_usd: float
 
 
 def avoidable(world: JobWorld) -> str:
-    return dict(summary(JobView(world.state), 0)).get("avoidable", "")
+    return dict(named_rows(JobView(world.state), 0)).get("avoidable", "")
 
 
 def test_a_task_and_its_job_know_what_each_kind_of_turn_has_cost(world):

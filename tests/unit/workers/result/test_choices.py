@@ -101,7 +101,7 @@ def status(jobs):
 
 
 def states(jobs):
-    return [goal.state.value for goal in status(jobs).history]
+    return [goal.status.value for goal in status(jobs).history]
 
 
 def history(jobs):
@@ -407,7 +407,7 @@ def test_a_drop_is_taken_back_without_a_model(jobs, names, fields):
         assert states(jobs)[0] == "dropped"
         take_back(jobs, csv)
         assert set(states(jobs)) == {"ready"}
-        assert all(goal.view.state.is_done for goal in status(jobs).goals)
+        assert all(goal.has_succeeded for goal in status(jobs).goals)
     jobs.apply_as_advised()
     assert texts_of(jobs.repo, "HEAD") == with_features(names)
     assert len(jobs.rounds) == len(names) + 1

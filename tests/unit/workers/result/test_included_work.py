@@ -192,6 +192,6 @@ def test_a_named_result_leaves_the_files_out_and_shows_a_conflict_with_them(repo
     for names, is_ready in (("cay", False), ("ann", True)):
         commit_only(repo, "list", f"names: {names}\n")
         [goal] = jobs.wait(read_inbox(jobs.fleet, repo)).goals
-        assert (goal.state == "ready") == is_ready
+        assert (goal.status == "ready") == is_ready
     jobs.apply_as_advised()
     assert texts_of(repo, "HEAD")["list"] == "names: ann bob\n"

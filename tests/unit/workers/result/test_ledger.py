@@ -5,13 +5,13 @@ import pytest
 from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.actions.cancel import cancel
 from codeconvoy.orchestrator.actions.publishing.undo import undo
-from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.lookup import find_job_or_task
 from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.errors import AgentError, BadInput
 from tests.support.agents.shop_agent import CHECK, FILES, ShopAgent
 from tests.support.samples.git_repos import commit, git, repository
+from tests.support.samples.summaries import named_rows
 from tests.support.worlds.daily_jobs import texts_of
 from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
 
@@ -52,7 +52,7 @@ def added(repo, ref="HEAD"):
 
 def shown(jobs):
     inbox = jobs.wait(read_inbox(jobs.fleet, jobs.repo))
-    return {goal.title: goal.state for goal in inbox.history}, inbox.next_step.command
+    return {goal.title: goal.status for goal in inbox.history}, inbox.next_step.command
 
 
 def diff(jobs):
@@ -193,7 +193,7 @@ def test_no_author_mends_a_failure_that_its_follow_up_has_removed(repo, jobs):
 def test_a_goal_of_which_its_author_keeps_nothing_is_done(repo, jobs):
     job = jobs.run("sign bob")
     commit(repo, {"list": b"names: ann bob\n"})
-    assert shown(jobs) == ({"sign bob": "conflicts"}, "convoy update")
+    assert shown(jobs) == ({"sign bob": "in conflict"}, "convoy update")
     jobs.update(job)
     assert shown(jobs) == ({"sign bob": "done"}, "")
 
@@ -408,7 +408,7 @@ def test_a_squash_that_was_given_up_stays_pending(repo, jobs, command, path):
     jobs.apply(squash=True, check=None)
     git(repo, *command.split())
     commit(repo, {path: b"names: ann cay\n"})
-    assert shown(jobs) == ({"sign bob": "conflicts", "write b": "ready"}, "convoy update")
+    assert shown(jobs) == ({"sign bob": "in conflict", "write b": "ready"}, "convoy update")
 
 
 def test_goals_that_were_edited_on_another_branch_are_applied_by_its_squash(repo, jobs):
@@ -497,7 +497,7 @@ def test_a_named_result_loses_a_picked_goal_that_is_removed_after_another_job(re
 def test_an_update_without_agents_counts_no_files(repo, jobs):
     job = jobs.run("write a")
     commit(repo, {"mine": b"mine\n"})
-    rows = dict(summary(JobView(jobs.update(job)), jobs.fleet.now()))
+    rows = dict(named_rows(JobView(jobs.update(job)), jobs.fleet.now()))
     assert rows["changed"] == "no goal was adapted by its agent"
 
 
@@ -508,4 +508,4 @@ def test_a_goal_that_is_typed_again_replaces_only_a_stopped_one(repo, jobs):
     jobs.run("need a")
     jobs.run("need a")
     goals = jobs.wait(read_inbox(jobs.fleet, repo)).history
-    assert [(goal.state, len(goal.jobs)) for goal in goals] == [("ready", 3), ("done", 1)]
+    assert [(goal.status, len(goal.jobs)) for goal in goals] == [("ready", 3), ("done", 1)]

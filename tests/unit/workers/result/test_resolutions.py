@@ -154,7 +154,7 @@ def test_goals_of_one_resolved_line_that_pass_only_together_need_no_agent(repo, 
     carry(jobs, carry(jobs, job))
     assert applied(jobs)["list"] == listing(" ann bob cy")
     history = jobs.wait(read_inbox(jobs.fleet, repo)).history
-    assert {goal.title: goal.state for goal in history} == {"top bob": "applied", "top cy": "applied"}
+    assert {goal.title: goal.status for goal in history} == {"top bob": "applied", "top cy": "applied"}
 
 
 def test_work_that_the_person_has_moved_to_another_file_is_kept(repo, jobs):
@@ -198,7 +198,7 @@ def test_a_goal_whose_only_line_has_gone_to_another_is_still_applied(repo):
         carry(jobs, carry(jobs, job))
         assert applied(jobs)["list"] == listing(" ann bob cy")
         history = jobs.wait(read_inbox(jobs.fleet, repo)).history
-        assert {goal.title: goal.state for goal in history} == {"top bob": "applied", "top cy": "applied"}
+        assert {goal.title: goal.status for goal in history} == {"top bob": "applied", "top cy": "applied"}
 
 
 def test_a_named_branch_keeps_the_resolution_beside_a_new_conflict(repo, jobs):

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from codeconvoy.orchestrator.admin.pruning import holds
 from codeconvoy.orchestrator.admin.pruning.plan import PruneHold
-from codeconvoy.orchestrator.views.jobs.goals import ResultState
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus
 from codeconvoy.schemas.budget import Amounts, Ledger
 from codeconvoy.schemas.group.record import GroupMember, JobGroup, ticket_digest
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus, restored
@@ -56,18 +56,18 @@ def test_a_job_ages_from_the_last_news_of_its_pull_request(report, finished):
 @pytest.mark.parametrize(
     ("state", "age", "workspace", "awaits_apply", "expected"),
     [
-        (ResultState.STOPPED, holds.DRAFT_MS, "empty", False, [PruneHold.STOPPED_GOAL]),
-        (ResultState.STOPPED, holds.DRAFT_MS + 1, "empty", False, []),
-        (ResultState.STOPPED, holds.DRAFT_MS + 1, "gone", False, []),
-        (ResultState.STOPPED, holds.DRAFT_MS + 1, "changed", False, [PruneHold.STOPPED_GOAL]),
-        (ResultState.APPLIED, holds.DRAFT_MS + 1, "changed", False, []),
-        (ResultState.DROPPED, 0, "changed", True, [PruneHold.PENDING_RESULT]),
-        (ResultState.READY, 0, "remote", True, [PruneHold.UNREACHABLE_REMOTE]),
+        (GoalStatus.STOPPED, holds.DRAFT_MS, "empty", False, [PruneHold.STOPPED_GOAL]),
+        (GoalStatus.STOPPED, holds.DRAFT_MS + 1, "empty", False, []),
+        (GoalStatus.STOPPED, holds.DRAFT_MS + 1, "gone", False, []),
+        (GoalStatus.STOPPED, holds.DRAFT_MS + 1, "changed", False, [PruneHold.STOPPED_GOAL]),
+        (GoalStatus.APPLIED, holds.DRAFT_MS + 1, "changed", False, []),
+        (GoalStatus.DROPPED, 0, "changed", True, [PruneHold.PENDING_RESULT]),
+        (GoalStatus.READY, 0, "remote", True, [PruneHold.UNREACHABLE_REMOTE]),
     ],
 )
 def test_a_goal_stays_while_it_has_a_draft_or_pending_changes(state, age, workspace, awaits_apply, expected):
     goal = SimpleNamespace(
-        state=state,
+        status=state,
         jobs=[ENDED, replace(ENDED, updated_at=5)],
         workspace=workspace,
         awaits_apply=awaits_apply,
@@ -117,7 +117,7 @@ def test_a_group_needs_its_unfinished_tickets_or_else_its_last_job(fields, gives
 
 @pytest.mark.parametrize(("age", "may_go"), [(holds.DRAFT_MS, False), (holds.DRAFT_MS + 1, True)])
 def test_a_stopped_goal_is_not_given_up_while_it_has_a_draft(age, may_go):
-    goal = SimpleNamespace(state=ResultState.STOPPED, jobs=[ENDED])
+    goal = SimpleNamespace(status=GoalStatus.STOPPED, jobs=[ENDED])
     assert holds.has_only_landed_work(goal, age) is may_go
 
 

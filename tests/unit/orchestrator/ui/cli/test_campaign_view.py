@@ -5,8 +5,8 @@ import pytest
 from codeconvoy.orchestrator.job_file.accept_checks import accept_warnings
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
 from codeconvoy.orchestrator.ui.cli.terminal.screen import branch_screen, screen
-from codeconvoy.orchestrator.views.jobs.goals import goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.inbox import goals_now
 from codeconvoy.orchestrator.views.results.summary import summarize_result
 from codeconvoy.schemas.budget import NANO, Amounts
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
@@ -29,7 +29,7 @@ def test_the_screen_and_a_pipe_show_the_count_its_cost_and_the_forecast():
     world.fixes(task)
     world.serve()
     view = JobView(world.state)
-    headline, outlook, *goals = (line.plain for line in screen(view, goals_of(view), world.now, 100, 24))
+    headline, outlook, *goals = (line.plain for line in screen(view, goals_now(view), world.now, 100, 24))
     assert "1,180 of 1,200 problems left" in headline
     assert len(goals) == 3
     assert outlook.startswith("  $0.05 a problem · about $59.00 and 30")
@@ -71,7 +71,7 @@ def test_a_rise_is_shown_as_such():
     world.serve()
     view = JobView(world.state)
     count = "70 of 70 problems left (40 at the start, 30 revealed)"
-    assert count in next(iter(screen(view, goals_of(view), world.now, 160, 24))).plain
+    assert count in next(iter(screen(view, goals_now(view), world.now, 160, 24))).plain
     assert any(line.startswith(count) for line in everyday_events(before, view))
     assert dict(piped_rows(view, world.now))["problems"].startswith(count)
 

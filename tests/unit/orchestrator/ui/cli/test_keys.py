@@ -28,7 +28,7 @@ from codeconvoy.orchestrator.ui.cli.live.prompts import Dialog
 from codeconvoy.orchestrator.ui.cli.live.view import LiveView
 from codeconvoy.orchestrator.ui.cli.preamble import Preamble, one_row
 from codeconvoy.orchestrator.ui.cli.terminal.cells import printable
-from codeconvoy.orchestrator.views.jobs.goals import ResultState
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
 from codeconvoy.orchestrator.views.results.summary import summarize_result
@@ -126,7 +126,7 @@ def shown(view):
 
 
 def task_of(view, number):
-    return view.goals[number].view.task_id
+    return view.goals[number].task_id
 
 
 def test_the_screen_is_drawn_again_only_if_its_clock_a_note_or_the_job_has_changed(view, monkeypatch):
@@ -201,7 +201,7 @@ def test_a_result_is_applied_only_on_its_branch_and_is_updated_first_if_it_confl
         press(view, "uA")
         assert (view.form.prompt is None) == needs_switch
     assert view.form.prompt.label == "Apply 1 goal to main?"
-    conflicting = dataclasses.replace(inbox.history[0], earlier=ResultState.CONFLICTS)
+    conflicting = dataclasses.replace(inbox.history[0], earlier=GoalStatus.CONFLICTS)
     running = replace(inbox.job, status=JobStatus.RUNNING)
     show_branch(view, dataclasses.replace(inbox, history=[conflicting], views=[JobView(running)]))
     press(view, "nu")
@@ -277,7 +277,7 @@ def test_a_branch_fits_the_terminal_and_names_who_works(view, scene):
     lines = press(view, "").split("\n")
     assert len(lines) == 21
     assert all(cell_len(line) <= 80 and line.isprintable() for line in lines)
-    assert any(line.startswith(f"── {view.chosen.view.role} ──") for line in lines)
+    assert any(line.startswith(f"── {view.chosen.role} ──") for line in lines)
 
 
 def test_a_finished_goal_shows_its_diff_or_why_it_can_not(view, monkeypatch):
@@ -388,7 +388,7 @@ def test_a_transcript_shows_edits_and_folds_instructions_and_what_was_read(view,
     monkeypatch.setattr(goal_pages, "follow_transcript", follow)
     press(view, "t")
     goal, _, read, _, printed, _, made, _, old, new, prompt = view.page.texts
-    assert goal.plain == view.chosen.view.authors[0].state.task.goal
+    assert goal.plain == view.chosen.authors[0].state.task.goal
     assert (read.plain, printed.plain) == ("… 5 lines", "… 5 lines")
     assert re.fullmatch(r"… 2 lines\n3\n4\n\[red\][^\x1b]*5", made.plain)
     assert [(line.plain, line.spans[0].style) for line in (old, new)] == [("-old", "red"), ("+new", "green")]

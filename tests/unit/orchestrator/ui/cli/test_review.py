@@ -8,8 +8,8 @@ from rich.cells import cell_len
 from rich.console import Console
 
 from codeconvoy.orchestrator.ui.cli.common import print_table
-from codeconvoy.orchestrator.ui.cli.terminal.goal_table import row_lines
-from codeconvoy.orchestrator.views.results.summary import GoalRow
+from codeconvoy.orchestrator.ui.cli.terminal.goal_table import summary_table
+from codeconvoy.orchestrator.views.results.summary import summarize_result
 from tests.support.samples.screens import partial_result
 from tests.support.samples.summaries import last_screen
 
@@ -32,16 +32,18 @@ def test_the_summary_counts_a_goal_that_has_stopped_in_another_job():
     inbox = partial_result()
     ready, failed = inbox.history
     other = replace(failed.job, job_id="other")
-    inbox = dataclasses.replace(inbox, history=[ready, dataclasses.replace(failed, job=other, jobs=[other])])
+    inbox = dataclasses.replace(
+        inbox, history=[ready, dataclasses.replace(failed, job_view=JobView(other), jobs=[other])]
+    )
     lines = [line.plain for line in last_screen(inbox.views[0], inbox, 0, console())]
     assert "result    for main, with other jobs: 1 of 2 ready" in lines
 
 
 def test_in_a_file_a_long_phrase_widens_only_its_own_row(monkeypatch):
-    goals = [goal.view for goal in partial_result().goals]
+    goals = list(partial_result().goals)
     phrases = {goals[0].goal_id: "working", goals[1].goal_id: "x" * 200}
     monkeypatch.setattr(type(goals[0]), "phrase", property(lambda goal: phrases[goal.goal_id]))
-    short, long = row_lines([GoalRow(goal, goal.phrase, 0) for goal in goals], 10_000, 10)
+    short, long = summary_table(summarize_result(partial_result(), 0), 10_000, 10, is_worded=True)
     assert len(short) < 80
     assert "x" * 200 in long.plain
 

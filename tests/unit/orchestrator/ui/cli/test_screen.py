@@ -14,13 +14,14 @@ from rich.console import Console
 from codeconvoy.orchestrator.ui.cli.live.view import LiveView
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
 from codeconvoy.orchestrator.ui.cli.terminal.screen import screen
-from codeconvoy.orchestrator.ui.cli.terminal.summary import summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
-from codeconvoy.orchestrator.views.jobs.goals import GoalState, GoalView, goals_of, progress
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView, progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.inbox import goals_now
 from codeconvoy.orchestrator.views.tasks.waiting import Observations
 from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.answers import AnswerKind
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import CancelRequested, StopRequested
 from codeconvoy.schemas.parts.gate_records import CheckOutcome
 from codeconvoy.schemas.results import Asked
@@ -39,6 +40,7 @@ from tests.support.samples.screens import (
     started,
     view_of,
 )
+from tests.support.samples.summaries import named_rows
 from tests.support.worlds.job_world import cast
 
 SNAPSHOTS = Path(__file__).parents[4] / "data" / "screens"
@@ -46,7 +48,7 @@ SCENES = (five_goals, five_hundred_goals, hostile_text, split_vote)
 
 
 def lines_of(view: JobView, width: int, height: int = 23) -> list[str]:
-    return [line.plain for line in screen(view, goals_of(view), 50_000, width, height)]
+    return [line.plain for line in screen(view, goals_now(view), 50_000, width, height)]
 
 
 def snapshot(view: JobView) -> str:
@@ -68,7 +70,7 @@ def test_a_screen_looks_as_recorded_and_fits_every_terminal(scene):
 @pytest.mark.extended
 def test_the_chosen_goal_is_marked_and_never_left_out():
     view = five_hundred_goals()
-    goals = goals_of(view)
+    goals = goals_now(view)
     lines = [line.plain for line in screen(view, goals, 0, 40, 23, goals[400].task_id)]
     assert [line[-8:] for line in lines if line.startswith("›")] == [goals[400].task_id[:8]]
 
@@ -90,14 +92,14 @@ def test_a_goal_shows_which_check_runs_and_for_how_long():
         JobView(world.state, Observations(activities, GateState(running=(run,)), now=now))
         for now in (91_000, 92_000)
     ]
-    assert [goal.reason for goal in goals_of(views[0])] == [
+    assert [goal.reason for goal in goals_now(views[0])] == [
         "being checked for 3 s: lint",
         "being checked for 1 min 30 s: api, web",
     ]
     live = LiveView(Console(), None)
     for view in views:
         live.show(view)
-    assert live.goals[0].view.reason == "being checked for 4 s: lint"
+    assert live.goals[0].reason == "being checked for 4 s: lint"
     assert not list(everyday_events(*views)), "a pipe gets no line for each second"
     proposed = JobView(world.state, Observations(gate=GateState(running=(run,))))
     assert not list(everyday_events(views[0], proposed)), "nor for the moment between a check and the queue"
@@ -112,7 +114,8 @@ def test_a_stopped_task_asks_no_more():
         task = view.task(world.state.tasks[prices.task_id])
         return [
             *map(
-                str, (lines_of(view, 80), list(summary(view, 0)), list(task_lines(task, ())), view.questions)
+                str,
+                (lines_of(view, 80), list(named_rows(view, 0)), list(task_lines(task, ())), view.questions),
             )
         ]
 
@@ -122,7 +125,10 @@ def test_a_stopped_task_asks_no_more():
 
 
 def test_the_count_explains_a_finished_goal_that_is_not_ready():
-    goals = [GoalView("Add paging", GoalState.LANDED, ""), GoalView("Is it slow?", GoalState.DONE, "")]
+    goals = [
+        GoalView("Add paging", JobView(JobState(job_id="job")), status)
+        for status in (GoalStatus.READY, GoalStatus.DONE)
+    ]
     assert progress(goals) == "1 of 2 ready, 1 needed no change"
     assert progress(goals, for_programs=True) == "1 of 2 ready, 1 done"
 
@@ -140,7 +146,7 @@ def test_the_summary_names_a_goal_by_its_text():
 def test_the_summary_leaves_the_words_of_a_person_as_they_are():
     world, _ = started("Show prices")
     world.say(CancelRequested(requested_by="ann", reason="goal 1: too vague"))
-    assert dict(summary(JobView(world.state), 0))["reason"] == "cancelled by ann: goal 1: too vague"
+    assert dict(named_rows(JobView(world.state), 0))["reason"] == "cancelled by ann: goal 1: too vague"
 
 
 def test_the_line_of_a_goal_shows_a_loop_once():

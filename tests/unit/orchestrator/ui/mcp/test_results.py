@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
-from codeconvoy.orchestrator.views.jobs.goals import GoalState
 from codeconvoy.orchestrator.views.jobs.job_report import GoalReport, OpenQuestion, report_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.public_states import GoalState
 from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
 from codeconvoy.orchestrator.views.tasks.drafts import DraftDiff

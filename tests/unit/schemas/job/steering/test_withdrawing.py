@@ -4,8 +4,8 @@ import pytest
 
 from codeconvoy.orchestrator.actions.continuing.continuation import Continuation
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import task_lines
-from codeconvoy.orchestrator.views.jobs.goals import goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.results.inbox import goals_now
 from codeconvoy.orchestrator.views.tasks.waiting import Observations
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Strategy
@@ -33,7 +33,7 @@ def voids(job):
 
 
 def phrase(job, **observed):
-    return goals_of(JobView(job.state, observed=Observations(**observed)))[0].phrase
+    return goals_now(JobView(job.state, observed=Observations(**observed)))[0].phrase
 
 
 @pytest.mark.parametrize("is_told_first", [False, True])

@@ -1,0 +1,292 @@
+"""Each fact has one answer: the front ends show the same goals, statuses and counts after any history."""
+
+import html
+import io
+import random
+import re
+from contextlib import redirect_stdout, suppress
+from dataclasses import replace
+from functools import cache
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from codeconvoy.orchestrator.actions.continuing.retry import retry, retry_task
+from codeconvoy.orchestrator.client import AsyncClient
+from codeconvoy.orchestrator.client.steering import Steering
+from codeconvoy.orchestrator.fleet.settings import Settings
+from codeconvoy.orchestrator.ui.board.pages import result as result_page
+from codeconvoy.orchestrator.ui.board.pages import task as task_page
+from codeconvoy.orchestrator.ui.board.rendering import Renderer
+from codeconvoy.orchestrator.ui.cli import watching
+from codeconvoy.orchestrator.ui.cli.commands import jobs as jobs_command
+from codeconvoy.orchestrator.ui.cli.terminal.screen import branch_screen
+from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
+from codeconvoy.orchestrator.views.jobs.as_json import goal_json, inbox_json, job_json
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus
+from codeconvoy.orchestrator.views.jobs.job_report import report_of
+from codeconvoy.orchestrator.views.needs_person.attention import find_attention
+from codeconvoy.orchestrator.views.results.inbox import goals_now, read_inbox, status_now
+from codeconvoy.orchestrator.views.results.summary import summarize_job, summarize_result
+from codeconvoy.orchestrator.views.titles import relation_of
+from codeconvoy.schemas.errors import AgentError, BadInput
+from codeconvoy.schemas.parts.reports import AgentReport
+from codeconvoy.schemas.results import Asked
+from tests.support.fakes.host_sandbox import run_checks_on_host
+from tests.support.samples.git_repos import commit, git, repository
+from tests.support.samples.summaries import named_rows, status_screen
+from tests.support.seeds import seeds
+from tests.support.worlds.board_visits import visit
+from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
+
+pytestmark = [pytest.mark.slow, pytest.mark.extended]
+
+STEPS = 8
+NAMES = {
+    "ready": ("ready", {"landed"}),
+    "applied": ("applied", {"landed"}),
+    "in conflict": ("conflicts", {"landed"}),
+    "done": ("done", {"done"}),
+    "needs you": ("needs_you", {"needs you"}),
+    "failed": ("stopped", {"failed"}),
+    "stopped": ("stopped", {"stopped"}),
+    "dropped": ("dropped", {"undone", "stopped"}),
+}
+"""For each word on a screen, the documented names in JSON and in Python."""
+
+
+def agent(task, request, files):
+    """The first word of a new goal decides how it ends. A retry or a message finishes it."""
+    kind = "" if task.continues else task.goal.split()[0]
+    if kind == "fail":
+        raise AgentError("too hard")
+    if kind == "ask":
+        return Asked(question="Which one?")
+    edits = {path_of(task.goal): f"{files.get(path_of(task.goal), '')}{request}\n"}
+    return edits, AgentReport(is_incomplete=kind == "half")
+
+
+def path_of(goal):
+    return goal.replace(" ", "_")
+
+
+@pytest.fixture
+def jobs(tmp_path, monkeypatch):
+    run_checks_on_host(monkeypatch)
+    monkeypatch.setattr("codeconvoy.orchestrator.actions.continuing.retry.forget_usage_limits", AsyncMock())
+    repo = repository(tmp_path / "shop", {"base": b"base\n"})
+    git(repo, "config", "user.name", "Ann")
+    git(repo, "config", "user.email", "ann@example.org")
+    with goal_jobs(repo, agent, "true") as running:
+        yield running
+
+
+def inbox_of(jobs):
+    jobs.wait(jobs.memory.settle())
+    return jobs.wait(read_inbox(jobs.fleet, jobs.repo))
+
+
+def run_and_stop(jobs, *goals, stops_job=False):
+    """Run a job, and stop its first goal or all of it before an agent has begun."""
+    jobs.wait(jobs.memory.pause.acquire())
+    job_id = jobs.submit(jobs.spec(*goals))
+
+    async def read_ids():
+        job = await jobs.fleet.jobs().job(job_id)
+        return job and goal_ids(job).get(goals[0])
+
+    goal_id = jobs.wait(jobs.memory.until(read_ids))
+    steering = Steering(jobs.fleet, Settings(cache=jobs.fleet.cache), lambda note: None)
+    jobs.wait(steering.cancel_with_upkeep(job_id if stops_job else goal_id, "", waits=False))
+    jobs.wait(jobs.memory.settle())
+    jobs.memory.pause.release()
+    return jobs.wait(jobs.memory.end_of(job_id))
+
+
+def go_on(jobs, continuation):
+    successor = jobs.wait(continuation).successor
+    return successor and jobs.finish(successor)
+
+
+@cache
+def renderer():
+    return Renderer(str, is_read_only=True)
+
+
+def listed_jobs(inbox):
+    with redirect_stdout(io.StringIO()) as printed:
+        jobs_command._print_jobs([(view, inbox) for view in inbox.views], {})
+    return printed.getvalue()
+
+
+def assert_one_answer(jobs):
+    inbox = inbox_of(jobs)
+    page = html.unescape(renderer().content(visit(jobs, inbox.job, result_page.show)))
+    badges = dict(re.findall(r'(?s)<li id="goal-([\w-]+)".*?<span class="badge is-[\w-]+">(.*?)<', page))
+    status = [line.plain for line in status_screen(inbox, 0, 400, None)]
+    live = [line.plain for line in branch_screen(inbox, summarize_result(inbox, 0), 0, 400, 50, "")]
+    as_json = {goal["id"]: goal for goal in inbox_json(inbox)["goals"]}
+    tools = ToolResults(str)
+    for_agents = {goal["id"]: goal for goal in tools.jobs([], [], 0, inbox)["data"]["result"]["goals"]}
+    for text in (status[0], live[0], page):
+        assert inbox.progress in text
+    for goal in filter(lambda goal: goal.goal_id, inbox.goals):
+        short = goal.goal_id[:8]
+        name = "incomplete" if goal.awaits_rest else NAMES[goal.status][0]
+        assert (as_json[goal.goal_id]["state"], as_json[goal.goal_id]["detail"]) == (name, goal.phrase)
+        assert badges.get(goal.goal_id, goal.label) == goal.label
+        assert goal.goal_id in badges or len(inbox.goals) > result_page.GOALS_PER_PAGE
+        assert any(line.endswith(short) and goal.phrase in line for line in live)
+        if name != "dropped":
+            assert any(line.endswith(short) and goal.phrase in line for line in status)
+            assert (for_agents[short]["state"], for_agents[short]["detail"]) == (name, goal.phrase)
+    for view in inbox.views:
+        assert_job_is_a_filter(inbox, view)
+
+
+def assert_job_is_a_filter(inbox, view):
+    report = report_of(view, 0, inbox=inbox)
+    summary = summarize_job(view, inbox, 0)
+    for own, reported in zip(summary.goals, report.goals, strict=True):
+        if own.goal_id:
+            goal = inbox.find_goal(own.goal_id)
+            assert goal_json(own) == goal_json(goal)
+            assert reported.state in NAMES[goal.status][1]
+    labels = {goal.label for goal in summary.goals}
+    if status_now(view, inbox) in ("cancelled", "partial", "failed"):
+        assert not labels or labels - {"ready", "applied", "done"}, "something is left of such a job"
+    if not labels & {"failed", "needs you", "incomplete"}:
+        needs = find_attention(view.job, inbox, ())
+        assert [*needs.failed, *needs.questions] == []
+
+
+@pytest.mark.seeded
+@pytest.mark.parametrize("seed", seeds(3))
+def test_all_front_ends_agree_after_any_history(jobs, seed):
+    chance = random.Random(seed)
+
+    def new_goals():
+        kinds = chance.choices(("add", "add", "fail", "ask", "half"), k=2)
+        return [f"{kind} {chance.randrange(10**6)}" for kind in kinds]
+
+    def update(goal):
+        commit(jobs.repo, {chance.choice((path_of(goal.title), "base")): f"{chance.random()}\n".encode()})
+        assert_one_answer(jobs)
+        jobs.update(inbox_of(jobs).job_to_update)
+
+    def apply(_):
+        brought = {goal.goal_id for goal in inbox_of(jobs).to_apply}
+        jobs.apply(leaves_conflicts=False)
+        assert brought <= {goal.goal_id for goal in inbox_of(jobs).goals}
+
+    def restart(_):
+        before = inbox_json(inbox_of(jobs))
+        jobs.restart()
+        assert inbox_json(inbox_of(jobs)) == before
+
+    actions = {
+        "run": lambda _: jobs.run(*new_goals()),
+        "stop": lambda _: run_and_stop(jobs, *new_goals(), stops_job=chance.random() < 0.3),
+        "follow up": lambda goal: jobs.tell(goal.goal_id, "more"),
+        "drop": lambda goal: jobs.undo(goal.drop_id),
+        "retry a goal": lambda goal: go_on(jobs, retry_task(jobs.fleet, goal.goal_id)),
+        "retry a job": lambda goal: go_on(jobs, retry(jobs.fleet, goal.job.job_id)),
+        "update": update,
+        "apply": apply,
+        "restart": restart,
+    }
+    jobs.run("add first", *new_goals())
+    for name in chance.sample(sorted(actions), STEPS):
+        goal = chance.choice([goal for goal in inbox_of(jobs).history if goal.goal_id])
+        print(name, goal.title)
+        with suppress(BadInput):  # such as the retry of a goal that is done
+            actions[name](goal)
+        assert_one_answer(jobs)
+
+
+def end_of_screen(jobs, job, monkeypatch, capsys):
+    """Return what `convoy run` prints after its live screen, and the status that decides its exit code."""
+    monkeypatch.chdir(jobs.repo)
+    monkeypatch.setattr(watching, "terminal_control", lambda: AsyncClient(jobs.repo)._control)
+    job = jobs.wait(jobs.fleet.jobs().job(job.job_id))
+    ended = jobs.wait(watching.print_end(jobs.fleet, job, None, has_shown_branch=True, is_brief=True))
+    return capsys.readouterr().out, ended.status
+
+
+def test_the_end_of_the_live_screen_sums_up_all_that_it_has_shown(jobs, monkeypatch, capsys):
+    job = jobs.run("add a", "add b", "fail c")
+    assert end_of_screen(jobs, job, monkeypatch, capsys)[1] == "partial"
+    jobs.undo(goal_ids(job)["fail c"])
+    text, status = end_of_screen(jobs, job, monkeypatch, capsys)
+    assert (text.startswith("ended · 2 of 2 ready"), "too hard" in text, status) == (True, False, "succeeded")
+    jobs.run("add d")
+    jobs.apply()
+    text, status = end_of_screen(jobs, job, monkeypatch, capsys)
+    assert (text.startswith("main · 3 of 3 applied"), "partial" in text, status) == (True, False, "succeeded")
+    jobs.run("fail e")
+    assert end_of_screen(jobs, job, monkeypatch, capsys)[1] == "failed"
+
+
+@pytest.mark.parametrize("between", ["a commit", "an apply of one goal", "an apply"])
+def test_status_shows_the_applied_goals_of_two_jobs(jobs, between):
+    first = jobs.run("add a", "add b")
+    if between == "a commit":
+        commit(jobs.repo, {"base": b"mine\n"})
+    elif between.startswith("an apply"):
+        jobs.apply(goal_ids(first)["add b"] if between == "an apply of one goal" else None)
+    jobs.run("add c")
+    jobs.apply()
+    text = "\n".join(line.plain for line in status_screen(inbox_of(jobs), 0, 100, None))
+    assert sorted(set(re.findall(r"add \w", text))) == ["add a", "add b", "add c"]
+    assert between.startswith("an apply") or "3 of 3 applied" in text
+
+
+def test_a_stopped_goal_is_no_failure_and_needs_nobody(jobs):
+    job = run_and_stop(jobs, "add banner", "add paging")
+    inbox = inbox_of(jobs)
+    assert not find_attention(inbox.job, inbox, ())
+    assert job_json(inbox.views[0], 0)["units"] == {"done": 1, "given_up": 1}
+    assert "reason" not in dict(named_rows(inbox.views[0], 0, inbox=inbox))
+    jobs.undo(goal_ids(job)["add banner"])
+    inbox = inbox_of(jobs)
+    (view,) = inbox.views
+    assert (inbox.progress, job_json(view, 0)["reason"]) == ("1 of 1 ready", "1 of 1 tasks done")
+    assert report_of(view, 0).reason == "1 of 1 tasks done"
+    assert status_now(view, inbox) == "succeeded"
+    assert "reason" not in dict(named_rows(view, 0, inbox=inbox))
+
+
+def test_a_conflict_has_one_word_and_the_file_that_an_agent_has_adapted_is_read_first(jobs):
+    job = jobs.run("add a")
+    commit(jobs.repo, {"add_a": b"mine\n"})
+    summary = summarize_result(inbox_of(jobs), 0)
+    assert summary.goals[0].label == summary.points[0].kind == "in conflict"
+    jobs.update(job)
+    assert "add_a" in [point.path for point in summarize_result(inbox_of(jobs), 0).read_first]
+
+
+def test_a_cancelled_job_that_was_retried_is_no_longer_called_cancelled(jobs):
+    job = run_and_stop(jobs, "add a", stops_job=True)
+    assert re.search(r"cancelled +0 of 1 ready +\S+ +\$0\.00", listed_jobs(inbox_of(jobs)))
+    go_on(jobs, retry(jobs.fleet, job.job_id))
+    inbox = inbox_of(jobs)
+    assert re.search("ended +1 of 1 ready", listed_jobs(inbox))
+    assert [goal.state for goal in report_of(inbox.views[0], 0, inbox=inbox).goals] == ["landed"]
+    assert goals_now(inbox.views[0], inbox) == inbox.goals
+
+
+def test_the_retry_of_a_goal_is_not_called_a_follow_up(jobs):
+    goal_id = goal_ids(jobs.run("fail a"))["fail a"]
+    assert relation_of(go_on(jobs, retry_task(jobs.fleet, goal_id))) == "Retry"
+    assert relation_of(jobs.tell(goal_id, "more")) == "Follow-up"
+
+
+def test_the_page_of_a_rescued_goal_lacks_the_reason_of_its_stop(jobs, monkeypatch):
+    prompts = Mock(transcript=AsyncMock(return_value=([], "")))
+    monkeypatch.setattr(type(jobs.fleet), "prompts", lambda _: prompts)
+    monkeypatch.setattr(task_page, "read_calls", AsyncMock(return_value=()))
+    job = jobs.run("fail a")
+    page = visit(jobs, job, task_page.show, task=goal_ids(job)["fail a"])
+    assert 'id="outcome"' in renderer().content(page)
+    rescued = page.values["goal"].with_status(GoalStatus.READY, "1 file")
+    assert 'id="outcome"' not in renderer().content(replace(page, values={**page.values, "goal": rescued}))

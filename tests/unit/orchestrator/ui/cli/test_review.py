@@ -9,6 +9,7 @@ from rich.console import Console
 
 from codeconvoy.orchestrator.ui.cli.common import print_table
 from codeconvoy.orchestrator.ui.cli.terminal.goal_table import summary_table
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.summary import summarize_result
 from tests.support.samples.screens import partial_result
 from tests.support.samples.summaries import last_screen

@@ -1,12 +1,11 @@
 """A job installs from scratch once. What passes only with an outdated install is never applied or pushed."""
 
 import asyncio
-from functools import partial
 
 import pytest
 from msgspec.structs import replace
 
-from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, check_here
+from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, checking_here
 from codeconvoy.orchestrator.actions.publishing.publish import publish_work_of
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.ui.board.pages import job as job_page
@@ -97,7 +96,7 @@ def steps(jobs, *goals, **fields):
 
 
 def apply(jobs, wanted=None):
-    jobs.apply(wanted, check=ApplyCheck(partial(check_here, Settings(cache=jobs.fleet.cache), CommandLog())))
+    jobs.apply(wanted, check=ApplyCheck(checking_here(Settings(cache=jobs.fleet.cache), CommandLog())))
     return texts_of(jobs.repo, "main")
 
 

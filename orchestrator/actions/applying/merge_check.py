@@ -3,6 +3,7 @@
 import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 import pygit2
@@ -34,6 +35,7 @@ from codeconvoy.workers.sandbox.command_log import CommandLog
 lazy from codeconvoy.orchestrator.actions.project.commit_check import check_commit
 lazy from codeconvoy.workers.checks.blame import Blame
 lazy from codeconvoy.workers.checks.runs.outcome import CommandOutcome, Prerequisite
+lazy from codeconvoy.workers.checks.spread import Spread
 lazy from codeconvoy.workers.result.verdict import (
     ResultRun,
     ResultVerdict,
@@ -118,13 +120,23 @@ def read_settings(changes: JobChanges, target: MergeTarget) -> ResultSettings:
     return read_result_settings(files, job, base, changes.neighbours, changes.origins)
 
 
-def check_here(
-    settings: Settings, log: CommandLog, spec: JobSpec, root: Path, commit: str, trust: Trust
+def checking_here(settings: Settings, log: CommandLog) -> CheckCommit:
+    """Return a function that checks in this machine's sandbox. All its runs are split in the same way."""
+    return partial(_check_here, settings, log, Spread())
+
+
+def _check_here(
+    settings: Settings,
+    log: CommandLog,
+    spread: Spread,
+    spec: JobSpec,
+    root: Path,
+    commit: str,
+    trust: Trust,
 ) -> CommandOutcome:
-    """Run a check in the sandbox of this machine."""
     require_linux("check")
     own_log = CommandLog(log.write)
-    outcome = check_commit(settings, own_log, spec, root, commit, trust)
+    outcome = check_commit(settings, own_log, spec, root, commit, trust, spread)
     if outcome.failed_prerequisite not in (None, Prerequisite.PREPARE):  # the files may break only that one
         raise Unavailable("check", cause_of(outcome), outcome.remedy or "Try it in `convoy shell`")
     if outcome.has_passed:
@@ -134,7 +146,7 @@ def check_here(
 
 
 def _check_quietly(spec: JobSpec, root: Path, commit: str, trust: Trust) -> CommandOutcome:
-    return check_here(load_settings(), CommandLog(), spec, root, commit, trust)
+    return checking_here(load_settings(), CommandLog())(spec, root, commit, trust)
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.runs.trust import USERS_COMMAND, Trust
+from codeconvoy.workers.checks.spread import Spread
 from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
@@ -22,10 +23,13 @@ def check_commit(
     root: Path | str,
     commit: str,
     trust: Trust = USERS_COMMAND,
+    spread: Spread | None = None,
 ) -> CommandOutcome:
     """Run `prepare` and the check of a job from scratch, on a commit of the repository at `root`."""
     setup = check_setup_of(spec, spec.directory)
-    commands = replace(local_commands(settings, setup, log), is_fresh=True, trust=trust)
+    commands = replace(
+        local_commands(settings, setup, log), is_fresh=True, trust=trust, spread=spread or Spread()
+    )
     tree = local_tree(settings, str(root), commit)
     try:
         return asyncio.run(run_check(commands, tree, spec.round_seconds, Reuse.NONE))

@@ -4,7 +4,7 @@ import tomllib
 from functools import partial
 
 from codeconvoy.orchestrator.actions.applying.diff import read_diff
-from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused, check_here
+from codeconvoy.orchestrator.actions.applying.merge_check import ApplyCheck, MergeRefused, checking_here
 from codeconvoy.orchestrator.actions.continuing.retry import plan_retry
 from codeconvoy.orchestrator.actions.publishing.choices import GoalNeeded
 from codeconvoy.orchestrator.client.steering import Steering
@@ -209,7 +209,7 @@ class ConvoyUser:
         goal = self.random.choice(goals)
         print("    goal:", goal.requests[0])
         before = self.user.files()
-        check = ApplyCheck(partial(check_here, Settings(cache=self.jobs.fleet.cache), CommandLog()))
+        check = ApplyCheck(checking_here(Settings(cache=self.jobs.fleet.cache), CommandLog()))
         try:
             self.jobs.apply(goal.goal_id, check=check, leaves_conflicts=False)
         except BadInput as refusal:
@@ -245,7 +245,7 @@ class ConvoyUser:
         head = user.git("rev-parse", "HEAD")
         before = user.files()
         diff = self.jobs.wait(read_diff(self.jobs.fleet, None, user.here))
-        check = ApplyCheck(partial(check_here, Settings(cache=self.jobs.fleet.cache), CommandLog()))
+        check = ApplyCheck(checking_here(Settings(cache=self.jobs.fleet.cache), CommandLog()))
         try:
             self.jobs.apply(squash=self.random.random() < 0.2, check=check, leaves_conflicts=False)
         except BadInput:

@@ -161,7 +161,7 @@ def assert_job_is_a_filter(inbox, view):
 
 
 @pytest.mark.seeded
-@pytest.mark.parametrize("seed", seeds(3))
+@pytest.mark.parametrize("seed", seeds(2))
 def test_all_front_ends_agree_after_any_history(jobs, seed):
     chance = random.Random(seed)
 

@@ -609,9 +609,9 @@ def test_the_views_show_an_undone_goal_and_an_undone_job(jobs):
         assert report.undone == (values["undone"]["status"] if values["undone"] else "")
         return view.status, [goal.status for goal in goals_now(view)], report.files
 
-    assert shown() == ("succeeded", ["landed", "landed"], ("a.txt", "c.txt"))
+    assert shown() == ("succeeded", ["ready", "ready"], ("a.txt", "c.txt"))
     jobs.wait(undo(jobs.fleet, job, (), task_of(job, "a.txt")))
-    assert shown() == ("partly dropped", ["undone", "landed"], ("c.txt",))
+    assert shown() == ("partly dropped", ["dropped", "ready"], ("c.txt",))
     changes = jobs.wait(read_job_changes(jobs.fleet, job)).changes
     body = WorkspaceReport([job], job.published, job.tasks.keys(), changes).sections()["goals"]
     assert [(line[:5], line.endswith("dropped")) for line in body.split("\n")[2:]] == [
@@ -619,7 +619,7 @@ def test_the_views_show_an_undone_goal_and_an_undone_job(jobs):
         ("- [x]", False),
     ]
     jobs.wait(undo(jobs.fleet, job, ()))
-    assert shown() == ("dropped", ["undone", "undone"], ())
+    assert shown() == ("dropped", ["dropped", "dropped"], ())
     goal = goals_now(jobs.wait(read_job_views(jobs.fleet, [job]))[0])[0]
     assert {"status  dropped", f"job     {job.job_id}  dropped"} <= set(
         task_lines(goal.authors[0], (), (), goal)

@@ -123,7 +123,7 @@ def test_the_goals_of_later_waves_are_counted_once(world):
     answer_import(world, change("first", 1, "a"), *later)
     view = JobView(world.state)
     assert [goal.title for goal in goals_now(view)] == ["first", "second", "own"]
-    in_result = [followed.view.title for followed in follow_goals([view], {}, "main")]
+    in_result = [followed.title for followed in follow_goals([view], {}, "main")]
     assert in_result == ["first", "own"], "the result has the second goal from its earlier job"
 
 

@@ -122,7 +122,7 @@ def test_the_goals_of_later_waves_are_counted_once(world):
     later = change("second", 2, "a"), change("first", 3, "a"), change("second", 4, "a")
     answer_import(world, change("first", 1, "a"), *later)
     view = JobView(world.state)
-    assert [goal.title for goal in goals_now(view)] == ["first", "second", "own"]
+    assert [goal.title for goal in goals_now(view)] == ["first", "own", "second"]
     in_result = [followed.title for followed in follow_goals([view], {}, "main")]
     assert in_result == ["first", "own"], "the result has the second goal from its earlier job"
 

@@ -24,6 +24,7 @@ from codeconvoy.schemas.text.titles import title_of
 
 BLOCKED = "blocked, needs you"
 BEING_UPDATED = "being updated for your branch"
+_CHECKED_AGAIN = "being checked again, from scratch"
 _NEEDS_YOU = {
     WaitCause.ANSWER: "asks you",
     WaitCause.VOTE: "waits for your decision",
@@ -64,6 +65,10 @@ def attempts_of(view: JobView) -> list[GoalView]:
             continue  # only the plan lists it, unless it settles the goal of an earlier job
         key = goal.goal_id or unit_id
         goals[key] = _joined(goals[key], goal) if key in goals else goal
+    for change in job.following.pending if job.ends_as is None else ():
+        if change.follows_false_pass and (own := goals.get(change.goal_key)) and own.has_succeeded:
+            reopened = replace(own, is_open=True, has_succeeded=False)
+            goals[change.goal_key] = reopened.with_status(GoalStatus.BEING_CHECKED, _CHECKED_AGAIN)
     if own_units(job):
         return list(goals.values())
     return [*goals.values(), *_announced(view, {*goals, *uncarried_goals(view)})]
@@ -182,7 +187,8 @@ def _open_standing(authors: Sequence[TaskView], helpers: Sequence[TaskView]) -> 
     wait = author.wait
     state = author.state
     if state.task.carried is not None and state.task.role == GIT_ROLE:
-        return _Standing(GoalStatus.BEING_CHECKED, BEING_UPDATED)
+        is_checked_again = state.task.carried.follows_false_pass
+        return _Standing(GoalStatus.BEING_CHECKED, _CHECKED_AGAIN if is_checked_again else BEING_UPDATED)
     if check := author.observed.checks.get(state.task.task_id):
         return _Standing(GoalStatus.BEING_CHECKED, check)
     if wait is not None and not (wait.cause is WaitCause.START and state.reason):

@@ -42,6 +42,7 @@ from codeconvoy.schemas.workspace.gate import after_check
 from codeconvoy.schemas.workspace.stacked_reworks import find_finished_reworks
 from codeconvoy.schemas.workspace.state import QueueEntry
 from codeconvoy.workers.backoff import poll
+from codeconvoy.workers.checks.blame import latest_failures
 from codeconvoy.workers.checks.missing_tools import suspect_tools
 from codeconvoy.workers.checks.runs.cores import WAIT_SHARE
 from codeconvoy.workers.checks.runs.passes import Reuse
@@ -75,7 +76,12 @@ from codeconvoy.workers.consumers.gate.search import (
 )
 from codeconvoy.workers.consumers.gate.stack import Stack
 from codeconvoy.workers.consumers.gate.stacking import stack_queue
-from codeconvoy.workers.consumers.gate.warm import find_warm_pass, is_head_warm, may_land_warm
+from codeconvoy.workers.consumers.gate.warm import (
+    find_false_pass,
+    find_warm_pass,
+    is_head_warm,
+    may_land_warm,
+)
 from codeconvoy.workers.consumers.git_worker.early_commits import MergedCommit
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.job_projection.protocol import Jobs
@@ -173,7 +179,7 @@ class Gate:
             chosen = memory.backlog.choose(head.gate.queue, loop_time())
             if chosen and memory.slowest is None:
                 await self._recall_durations(head, chosen[0].job_id, memory)
-            is_checking = bool((await self._runs_of(head, memory)).runs)
+            is_checking = bool((await self._runs_of(head, memory)).runs) or memory.has_pass_beside_stack
             if not chosen or (not is_checking and await self._expects_more(head, chosen, memory)):
                 await asyncio.sleep(LOOK_SECONDS / 2)
                 continue
@@ -368,7 +374,11 @@ class Gate:
             return Checked(
                 snapshot=green, passed=True, executed=True, exit_code=0, detail="It has passed the gate."
             )
-        seconds = task.deadline_seconds * 2 / 3
+        seconds = task.time_limit * 2 / 3
+        if control and work.is_fresh and (known := find_false_pass(head, await self._job(task.job_id))):
+            alone = await (await control()).run(seconds, Reuse.SAME_TREE)
+            if alone.has_passed:
+                return known
         runs: list[CheckRun] = []
         stack = Stack.on(self._workspaces, head)
 
@@ -611,7 +621,9 @@ class Gate:
             await self._note_wrong_caches(stack, memory, size)
             if size == 1:  # in a batch, another change may have added the program
                 note_success(_change_step(stack))
-        elif verdicts := [run for run in memory.runs_on(size) if run.is_verdict]:
+        verdicts = [run for run in memory.runs_on(size) if run.is_verdict]
+        has_head_failed = bool(latest_failures([run for run in memory.runs_on(0) if run.is_verdict]))
+        if verdicts and (basis is not Basis.PASSED or (is_warm and has_head_failed)):
             run = verdicts[-1]
             output = self.checks.quote_failure(run)
             stack = replace(stack, red_output=output, red_cause=run.cause, red_counts=run.counts)
@@ -675,6 +687,9 @@ class Gate:
         gate = head.gate
         first = stack.items[0]
         standing = memory.backlog.standing_of(first, loop_time(), patience_within(_settings(head).seconds))
+        if gate.distrusts_caches and memory.backlog.may_tell_early(first.entry):
+            # After a false pass, one goal is expected to fail, so git need not prove that to its author.
+            standing = replace(standing, free={*standing.free, Doubt.EARLY})
         is_pass_inherited = await self._is_pass_inherited(head, first.entry.job_id)
         if is_pass_inherited and all(run.failed_prerequisite is None for run in memory.runs_on(0)):
             # The user's commits have made the head red, so there is no outage to wait for.
@@ -736,7 +751,7 @@ class Gate:
             needed.is_needed = True
         else:
             prefix = schedule.needed.prefix
-            split = choose_split(evidence, prefix)
+            split = choose_split(evidence, schedule.needed)
             runs.start(stack, schedule.needed, split, is_search=is_search(evidence, prefix), is_needed=True)
         spare = await self._list_spare(stack, runs, schedule)
         # A later restart would cost the stack more time than it saves the reworks.
@@ -762,12 +777,14 @@ class Gate:
             return True
 
         try:
-            await self._start_spare(stack, runs, evidence, spare, has_arrival=False)
+            if needed:  # a new run has not taken its places yet, so they would count as idle
+                await self._start_spare(stack, runs, evidence, spare, has_arrival=False)
             has_ended = await run_while(is_wanted, runs.wait_for_one(), math.inf)
         finally:
             runs.wanted = 0
         runs.collect()
-        return bool(has_ended)
+        # Further spare runs with a withdrawn proposal would each be stopped at once.
+        return bool(has_ended) and await self._is_current(stack, len(stack.items))
 
     async def _list_spare(
         self, stack: Stack, runs: OpenRuns, schedule: Schedule
@@ -798,7 +815,7 @@ class Gate:
         if has_arrival and room > 0:  # its run also covers the whole of this stack
             return True
         for other, move in spare[: max(0, room)]:
-            split = Split(choose_split(evidence, move.prefix).counts)
+            split = Split(choose_split(evidence, move).counts)
             runs.start(other, move, split, is_search=True, is_needed=False)
         runs.wanted = min(MAX_OPEN_RUNS - len(runs.runs), max(0, len(spare) - room, has_arrival))
         return False

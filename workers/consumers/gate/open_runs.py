@@ -21,9 +21,10 @@ from codeconvoy.workers.consumers.gate.memory import CheckMemory
 from codeconvoy.workers.consumers.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.consumers.gate.search import StartRun
 from codeconvoy.workers.consumers.gate.stack import Stack
+from codeconvoy.workers.consumers.gate.warm import is_head_new
 from codeconvoy.workers.running_time import loop_time
 from codeconvoy.workers.snapshots.snapshots import Snapshots
-from codeconvoy.workers.tasks.run_while import run_while
+from codeconvoy.workers.tasks.run_while import LOOK_SECONDS, run_while
 
 
 @dataclass(eq=False, slots=True)
@@ -105,13 +106,15 @@ class OpenRuns:
         # The runs for blame may differ only in the change: if one has installed, all do.
         failures = (run for tree in memory.trees for run in latest_failures(memory.runs[tree]))
         needs_fresh = settings.fresh_check or any(run.provenance.has_prepared for run in failures)
+        # A control run is never from memory. The first look at a new head is no control run.
+        is_control = move.prefix == 0 and not (is_head_new(stack.head) and not memory.runs_on(0))
         return CheckRequest(
             stack,
             move.prefix,
             seconds,
             move.tests,
             arguments=move.arguments,
-            reuse=Reuse.SAME_TREE if move.prefix else Reuse.NONE,  # a control run is never from memory
+            reuse=Reuse.NONE if is_control else Reuse.SAME_TREE,
             is_fresh=needs_fresh and not (move.tests or move.is_warm),
             is_warm=move.is_warm,
             job_id=first.job_id,
@@ -149,7 +152,9 @@ class OpenRuns:
         return ended[0]
 
     async def wait_for_one(self) -> bool:
-        await asyncio.wait([run.task for run in self.runs], return_when=asyncio.FIRST_COMPLETED)
+        """Wait until a run has ended, which may be one that starts meanwhile."""
+        while (tasks := [run.task for run in self.runs]) and not any(task.done() for task in tasks):
+            await asyncio.wait(tasks, timeout=LOOK_SECONDS, return_when=asyncio.FIRST_COMPLETED)
         return True
 
     def collect(self) -> None:

@@ -13,7 +13,6 @@ from codeconvoy.orchestrator.ui.cli import status_results
 from codeconvoy.orchestrator.ui.cli.commands import jobs, status, tasks
 from codeconvoy.orchestrator.ui.cli.groups import names as group_names
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
-from codeconvoy.orchestrator.views.jobs.goals import goals_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
 from codeconvoy.orchestrator.views.results.result_goals import follow_goals
@@ -233,4 +232,4 @@ def test_after_a_false_pass_no_goal_is_ready_before_its_run_from_scratch():
     world.answer(task, result=Worked(), changed=("a",))
     again = kept_change(task.task_id, 1, "a", follows_false_pass=True)
     job = msgspec.structs.replace(world.state, following=world.state.following.updated(pending=(again,)))
-    assert [goal.reason for goal in goals_of(JobView(job))] == ["being checked again, from scratch"]
+    assert [goal.reason for goal in goals_now(JobView(job))] == ["being checked again, from scratch"]

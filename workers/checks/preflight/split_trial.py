@@ -90,7 +90,7 @@ async def try_split(
     # The first job chooses its number of shards by this cost, and needs no trial run of its own.
     passes = commands.passes_of(split, name, tree)
     passes.record(join_shards(shards), part.prepare.name)
-    if measured := measure_run(shards.values()):
+    if measured := measure_run(shards.values(), TRIED_SHARDS):
         passes.times.record_run(TRIED_SHARDS, measured, is_fresh=commands.is_fresh)
     return ""
 

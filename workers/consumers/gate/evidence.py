@@ -95,6 +95,8 @@ class Evidence:
     """The positions of the proposals whose agents may see a failure early, unless they were put first."""
     is_flaky: bool = False
     """The check has passed and failed on one tree before."""
+    has_failed_lately: bool = False
+    """See `CheckMemory.has_failed_lately`."""
     was_green: bool = False
     """A snapshot of the workspace has passed, or one of a workspace whose goals it has got."""
     is_pass_inherited: bool = False

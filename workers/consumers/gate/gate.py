@@ -298,7 +298,7 @@ class Gate:
         patience = wait_for_others(memory.latest)
         has_just_returned = abs(now - memory.returned_at) / 1000 < patience
         if has_just_returned and await self._lacks_only(memory.returned, chosen):
-            return True
+            return not await self._has_runner_to_spare(head, memory)
         waited = abs(now - chosen[0].since) / 1000  # the author's clock may be ahead
         if waited >= MAX_WAIT_RUNS * memory.latest:
             return False
@@ -310,9 +310,14 @@ class Gate:
         if len(chosen) == 1 and memory.last_expected <= chosen[0].since:  # see `_is_joined`
             patience = wait_alone(memory.latest)
         if may_get_more and wait_alone(memory.latest) <= waited_in_vain < patience:
-            # With a further idle runner, a later change gets a run of its own.
-            return await self.checks.checker.count_room(Stack.on(self._workspaces, head)) < 2
+            return not await self._has_runner_to_spare(head, memory)
         return may_get_more and waited_in_vain < patience
+
+    async def _has_runner_to_spare(self, head: WorkspaceView, memory: CheckMemory) -> bool:
+        """Return whether a later change would get a run of its own, so that this one need not wait."""
+        if wait_for_others(memory.latest) <= wait_alone(memory.latest):  # the wait costs less than a run
+            return False
+        return await self.checks.checker.count_room(Stack.on(self._workspaces, head)) > 1
 
     async def _is_stacking(self, chosen: Sequence[QueueEntry]) -> bool:
         job = await self._job(chosen[-1].job_id)  # a busy job has other agents, which are waited for too
@@ -705,6 +710,7 @@ class Gate:
             first=standing,
             may_go_first={n for n, item in enumerate(stack.items, 1) if memory.backlog.may_go_first(item)},
             is_flaky=newest.gate.flaky > 0,
+            has_failed_lately=memory.has_failed_lately,
             was_green=has_ever_passed(head),
             is_pass_inherited=is_pass_inherited,
             has_head_passed=gate.green == head.changes,
@@ -754,6 +760,7 @@ class Gate:
             split = choose_split(evidence, schedule.needed)
             runs.start(stack, schedule.needed, split, is_search=is_search(evidence, prefix), is_needed=True)
         spare = await self._list_spare(stack, runs, schedule)
+        hedges = list(schedule.hedges)
         # A later restart would cost the stack more time than it saves the reworks.
         restarts_until = min(run.began for run in runs.runs) + stack.head.gate.usual_seconds / 2
         first = stack.items[0].entry
@@ -770,6 +777,8 @@ class Gate:
             has_arrival = schedule.welcomes_arrivals and self._has_arrival(stack, now, memory)
             if await self._start_spare(stack, runs, evidence, spare, has_arrival=has_arrival):
                 return False
+            if not spare:
+                await self._start_hedges(stack, runs, evidence, hedges)
             has_reworks = loop_time() < restarts_until and _has_new_reworks(stack, now, memory)
             if has_reworks or (len(runs.runs) == 1 and await self._is_joined(stack.head, memory)):
                 await runs.stop()
@@ -815,10 +824,19 @@ class Gate:
         if has_arrival and room > 0:  # its run also covers the whole of this stack
             return True
         for other, move in spare[: max(0, room)]:
-            split = Split(choose_split(evidence, move).counts)
-            runs.start(other, move, split, is_search=True, is_needed=False)
+            _start_unneeded(runs, other, move, evidence)
         runs.wanted = min(MAX_OPEN_RUNS - len(runs.runs), max(0, len(spare) - room, has_arrival))
         return False
+
+    async def _start_hedges(
+        self, stack: Stack, runs: OpenRuns, evidence: Evidence, hedges: list[StartRun]
+    ) -> None:
+        """Start as many of some runs as leave one runner idle, and remove them from the list."""
+        if hedges and runs.memory.latest >= MIN_PIECE_SECONDS:
+            room = max(0, await self.checks.checker.count_room(stack) - 1)
+            for move in hedges[:room]:
+                _start_unneeded(runs, stack, move, evidence)
+            del hedges[:room]
 
     def _has_arrival(self, stack: Stack, now: WorkspaceView, memory: CheckMemory) -> bool:
         """Return whether a new change has waited long enough for those that arrive together with it."""
@@ -903,6 +921,10 @@ class Gate:
 
     def _step_id(self, head: WorkspaceView) -> str:
         return ids.derived("step", head.name, head.changes, self._writer.source, self._writer.now())
+
+
+def _start_unneeded(runs: OpenRuns, stack: Stack, move: StartRun, evidence: Evidence) -> None:
+    runs.start(stack, move, Split(choose_split(evidence, move).counts), is_search=True, is_needed=False)
 
 
 async def _head_after(merged: MergedCommit) -> WorkspaceView | None:

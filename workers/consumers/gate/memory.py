@@ -64,6 +64,8 @@ class CheckMemory:
     """The latest proposal that was sent back."""
     returned_at: int = 0
     """When it was sent back, in milliseconds since the epoch."""
+    has_failed_lately: bool = False
+    """A proposal was sent back since a whole stack has landed."""
     batch_size: int = FIRST_BATCH
     """The most proposals in the next stack. The larger a stack that fails, the longer the search in it."""
     backlog: Backlog = field(default_factory=Backlog)
@@ -133,18 +135,24 @@ class CheckMemory:
         self.latest = seconds
 
     def measure_preflight(self, checked: Checked) -> None:
-        self.measure(max(checked.seconds, checked.scratch_seconds), checked.durations.values())
+        # The estimates are for whole commands. If the preflight was quicker than these, it was split.
+        whole_seconds = max(checked.durations.values(), default=0.0)
+        saved_by_shards = whole_seconds - checked.seconds if 0 < checked.seconds < whole_seconds else 0.0
+        scratch_seconds = checked.scratch_seconds - saved_by_shards
+        self.measure(max(checked.seconds, scratch_seconds), checked.durations.values())
         self.warm = max(checked.durations.values(), default=0.0)
 
     def note_landing(self, size: int) -> None:
         """Let the next stack grow if all of this one lands."""
         self.backlog.unblock()
         if size == len(self.trees) - 1:
+            self.has_failed_lately = False
             self.batch_size = min(MAX_BATCH, 2 * self.batch_size)
 
     def note_rejection(self, entry: QueueEntry, now: int, *, can_recheck: bool) -> None:
         self.returned = entry
         self.returned_at = now
+        self.has_failed_lately = True
         if not can_recheck:
             self.batch_size = max(MIN_BATCH, min(self.batch_size, FIRST_BATCH) // 2)
 

@@ -10,15 +10,19 @@ Suppose that changes A, B and C arrive a minute apart, and that the suite takes 
    `recheck`, the third run stops, and idle runners check the prefixes below the failure side by side.
 5. A run that compares the head with a suspect stops all others, so that nothing overlaps a control run. Only
    the changes without the suspect may be checked beside it. They land as soon as the suspect has left.
+6. After a rejection, the stack may hold a second culprit. So runners that are still idle check shorter
+   prefixes beside it, which land even if the whole stack fails.
 """
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
-from itertools import pairwise
+from itertools import islice, pairwise
 
 from codeconvoy.workers.checks.spread import Split
 from codeconvoy.workers.consumers.gate.evidence import Evidence
 from codeconvoy.workers.consumers.gate.search import StartRun
+
+MAX_HEDGES = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +34,8 @@ class Schedule:
     """Runs that have begun, and may still decide something."""
     spare: tuple[StartRun, ...] = ()
     """Runs that start as far as runners are idle, the most useful first."""
+    hedges: tuple[StartRun, ...] = ()
+    """Runs that start only if that leaves a runner idle for the next change."""
     welcomes_arrivals: bool = False
     """A change that joins the queue should get a spare run."""
     may_skip_suspect: bool = False
@@ -48,8 +54,13 @@ def schedule_runs(evidence: Evidence, move: StartRun, running: Collection[StartR
         return Schedule(move, may_skip_suspect=move.is_proof and len(evidence.prefixes) > 1)
     useful = [run for run in whole if failing is None or run.prefix < failing] or [move]
     spare = [move]
+    hedges = []
     if failing is None:  # the move checks only the first proposal if that may collide
         spare.append(replace(move, prefix=evidence.prefixes[-1]))
+        if evidence.has_failed_lately:
+            checked = {0, *(run.prefix for run in (*useful, *spare))}
+            shorter = islice(_halve_gaps(checked), max(0, MAX_HEDGES + 1 - len(useful)))
+            hedges = [replace(move, prefix=prefix) for prefix in shorter]
     elif move.is_bisection:
         checked = {0, failing, *(run.prefix for run in useful)}
         spare = [replace(move, prefix=prefix) for prefix in _halve_gaps(checked)]
@@ -57,6 +68,7 @@ def schedule_runs(evidence: Evidence, move: StartRun, running: Collection[StartR
         needed=useful[0],
         kept=tuple(useful[1:]),
         spare=tuple(run for run in dict.fromkeys(spare) if run not in useful),
+        hedges=tuple(hedges),
         welcomes_arrivals=failing is None,
     )
 

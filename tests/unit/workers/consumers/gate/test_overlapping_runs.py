@@ -146,3 +146,19 @@ def test_the_others_are_checked_beside_a_proof_and_land_when_the_suspect_has_lef
     _, blamed_at, _ = job.answered_at["a"]
     assert others.ended <= blamed_at
     assert job.answered_at["b"] == [blamed_at]
+
+
+@pytest.mark.parametrize(("width", "lands_early"), [(4, True), (2, False)])
+def test_after_a_rejection_idle_runners_land_the_changes_before_a_second_culprit(width, lands_early):
+    goals = [
+        Goal(name, 0 if name == "a" else 98, BROKEN_AT_FIRST if name in "af" else SOUND) for name in "abcdef"
+    ]
+    job = job_of(goals, width, has_recheck=True)
+    second_failure = next(run for run in play(job) if "f" in run.tasks and run.outcome is CheckOutcome.FAILED)
+    assert (job.answered_at["b"][0] < second_failure.ended + 50) == lands_early
+
+
+def test_with_idle_runners_the_others_do_not_wait_for_a_repair():
+    job = job_of([Goal("a", 0, BROKEN_AT_FIRST), Goal("b", 0, SOUND)], has_recheck=True)
+    _, without_culprit, *_ = play(job)
+    assert (without_culprit.tasks, without_culprit.began) == ("b", job.answered_at["a"][0])

@@ -185,6 +185,7 @@ def test_a_header_whose_name_is_not_utf_8_harms_nobody() -> None:
         (CLOSED, "Connection refused", "Check the address"),
         ("kafka.invalid:9092", "", "Check the address"),
     ],
+    ids=["silent", "timed out", "refused", "elsewhere"],  # the closed port differs in each process
 )
 def test_a_silent_broker_on_this_machine_is_not_blamed_on_its_address(servers, reason, remedy):
     complaints = kafka_client.Complaints({"bootstrap.servers": servers})

@@ -24,3 +24,4 @@ async def reporting_checks(writer: ProposalWriter, task: Task) -> AsyncIterator[
         yield
     finally:
         reporting.cancel()
+        await asyncio.wait([reporting])

@@ -93,7 +93,7 @@ def test_a_costly_file_enters_a_full_list(world):
 
 def test_a_goal_has_the_number_and_the_reasons_of_its_turns(world):
     def read_turns() -> str:
-        return summarize_job(JobView(world.state), None, world.now).rows[0].turns
+        return summarize_job(JobView(world.state), None, world.now).goals[0].turns
 
     assert read_turns() == ""
     world.begins_turn(author(world), TurnCause(TurnReason.CHECK, ("db/",)))
@@ -108,7 +108,7 @@ def test_a_goal_has_the_number_and_the_reasons_of_its_turns(world):
 )
 def test_the_words_for_a_turn_also_fit_an_agent_without_edits(world, reason, words):
     world.begins_turn(author(world), TurnCause(reason))
-    assert summarize_job(JobView(world.state), None, world.now).rows[0].turns == f"2 turns: {words}"
+    assert summarize_job(JobView(world.state), None, world.now).goals[0].turns == f"2 turns: {words}"
 
 
 def pay_turn(world: JobWorld, reason: TurnReason, usd: float, expired_usd: float = 0) -> None:

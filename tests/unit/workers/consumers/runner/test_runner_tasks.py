@@ -3,7 +3,7 @@
 import asyncio
 from functools import partial
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -45,7 +45,7 @@ def run(tmp_path: Path, edits: dict[str, bytes | None], work: Work, directory: s
     async def go() -> Proposed:
         files = FileReader(world.log, world.cache)
         runner = RunnerTasks(
-            Mock(), world.log, SandboxTasks(files, "runner/1", Preparations(world.cache), Mock())
+            AsyncMock(), world.log, SandboxTasks(files, "runner/1", Preparations(world.cache), Mock())
         )
         try:
             return await runner.execute(

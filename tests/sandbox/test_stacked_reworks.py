@@ -48,7 +48,7 @@ class StackedJob:
         self.lower, self.upper = list_queued_reworks(fleet.job(self.job_id))
         assert self.upper.task.stacked_on == (self.lower.queued.proposal,)
 
-    async def _holds_gate(self, chosen, memory):
+    async def _holds_gate(self, head, chosen, memory):
         self._has_all |= len(chosen) == 3
         return self._is_held and (not self._has_all or chosen[0].round == 2)
 

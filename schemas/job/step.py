@@ -167,7 +167,7 @@ class Step:
 
     @property
     def quiet_seconds(self) -> int:
-        """See `JobSpec.quiet_seconds`."""
+        """The seconds without progress after which a check is stopped; 0 if only its time limit counts."""
         return self.spec.quiet_seconds if self.job.switches.waits_for_checks else 0
 
     def restart_deadline(self) -> None:

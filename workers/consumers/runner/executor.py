@@ -1,5 +1,6 @@
 """Dispatches the tasks of the service role `runner`: to a workspace's gate, or to a sandbox of their own."""
 
+from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import override
@@ -54,37 +55,35 @@ class RunnerTasks(Executor):
     @override
     async def execute(self, task: Task) -> Proposed | None:
         OWNER.set(task.owner)
-        if isinstance(task.work, GateWork | FollowWork | CheckWork | TrialWork):
-            async with reporting_checks(self.gate.checks.writer, task):
-                return await self._execute(task)
-        return await self._execute(task)
-
-    async def _execute(self, task: Task) -> Proposed | None:
-        match work := task.work:
-            case GateWork():
-                await self.gate.serve(task.workspace, work.proposal)
-                return None
-            case JoinWork():
-                return await join_parts(self.gate.files, self.gate.records, task, work)
-            case FollowWork() if self.commits is not None:
-                await self.gate.serve_before_commit(task.workspace)
-                await self.commits.take_in(task, work.commit, partial(self.gate.land_commit, task))
-                return None
-            case RetestWork() if self.retests is not None:
-                await self.retests.run(task, work)
-                return None
-            case RunWork():
-                return await self.sandboxed.test(task, work)
-            case TrialWork():
-                return await self.sandboxed.trial(task, work)
-            case FindWork():
-                return await self.sandboxed.find(task, work)
-            case CheckWork():
-                await self.workspaces.catch_up(task.workspace)
-                head = await self.workspaces.view(task.workspace)
-                return await (self._preflight if work.is_preflight else self._last_check)(task, work, head)
-            case _:
-                raise AgentError(f"role runner can't do {type(work).__name__}")
+        is_check = isinstance(task.work, GateWork | FollowWork | CheckWork | TrialWork)
+        async with reporting_checks(self.gate.checks.writer, task) if is_check else nullcontext():
+            match work := task.work:
+                case GateWork():
+                    await self.gate.serve(task.workspace, work.proposal)
+                    return None
+                case JoinWork():
+                    return await join_parts(self.gate.files, self.gate.records, task, work)
+                case FollowWork() if self.commits is not None:
+                    await self.gate.serve_before_commit(task.workspace)
+                    await self.commits.take_in(task, work.commit, partial(self.gate.land_commit, task))
+                    return None
+                case RetestWork() if self.retests is not None:
+                    await self.retests.run(task, work)
+                    return None
+                case RunWork():
+                    return await self.sandboxed.test(task, work)
+                case TrialWork():
+                    return await self.sandboxed.trial(task, work)
+                case FindWork():
+                    return await self.sandboxed.find(task, work)
+                case CheckWork():
+                    await self.workspaces.catch_up(task.workspace)
+                    head = await self.workspaces.view(task.workspace)
+                    return await (self._preflight if work.is_preflight else self._last_check)(
+                        task, work, head
+                    )
+                case _:
+                    raise AgentError(f"role runner can't do {type(work).__name__}")
 
     async def _preflight(self, task: Task, work: CheckWork, head: WorkspaceView | None) -> Proposed:
         """Run a preflight. If it has run the gate's own check to its end, its snapshot is green or red."""

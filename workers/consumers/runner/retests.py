@@ -21,7 +21,7 @@ from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.spread import OtherRunners, Spread
 from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.consumers.runner.pieces.sending import PieceSender
-from codeconvoy.workers.consumers.runner.trial_merges import TrialMerge, read_trial_merge
+from codeconvoy.workers.consumers.runner.trial_merges import MergedHeads, read_trial_merge
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.project_settings.choice import directory_check
@@ -78,7 +78,7 @@ class Retests:
 
     async def _judge(self, task: Task, work: RetestWork) -> Retest:
         retest = work.retest
-        merge = TrialMerge(retest.head, retest.base, tuple(retest.heads))
+        merge = MergedHeads(retest.head, retest.base, tuple(retest.heads))
         if (merged := await read_trial_merge(self.workspaces, self.files, task.workspace, merge)) is None:
             return replace(retest, outcome=RetestOutcome.CONFLICT)
         merges = {merged.repositories.source.commit: merge}

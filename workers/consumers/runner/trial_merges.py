@@ -16,7 +16,7 @@ from codeconvoy.workers.snapshots.repositories import WorkspaceRepositories
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree, read_base
 
 
-class TrialMerge(msgspec.Struct, frozen=True, tag=True):
+class MergedHeads(msgspec.Struct, frozen=True, tag=True):
     """The base of a pull request, after the merge of some heads."""
 
     head: str
@@ -26,7 +26,7 @@ class TrialMerge(msgspec.Struct, frozen=True, tag=True):
 
 
 async def read_trial_merge(
-    workspaces: Workspaces, files: FileReader, workspace: str, merge: TrialMerge
+    workspaces: Workspaces, files: FileReader, workspace: str, merge: MergedHeads
 ) -> SnapshotTree | None:
     """Return the merged files; None if there is a conflict.
 
@@ -38,7 +38,7 @@ async def read_trial_merge(
     return await asyncio.to_thread(_merge, files, view.base, merge)
 
 
-def _merge(files: FileReader, origin: Base, merge: TrialMerge) -> SnapshotTree | None:
+def _merge(files: FileReader, origin: Base, merge: MergedHeads) -> SnapshotTree | None:
     source = open_commits(origin.repository, [merge.head, merge.base, *merge.heads], files.cache)
     fetch_commits(source, [merge.base, *merge.heads])
     if merge.base not in source.repo:

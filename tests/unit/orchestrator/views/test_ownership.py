@@ -212,7 +212,7 @@ def test_a_goal_stays_failed_if_the_other_goal_of_its_job_is_dropped(jobs, agent
     jobs.undo(a)
     inbox = status(jobs)
     failed = inbox.find_goal(b)
-    assert (failed.detail, inbox.list_actions(failed)) == (before, ["retry", "drop"])
+    assert (failed.phrase, inbox.list_actions(failed)) == (before, ["retry", "drop"])
     assert inbox.views[-1].status == "partly dropped"
     assert "retry" in inbox.next_step.command
     agent.is_able = True

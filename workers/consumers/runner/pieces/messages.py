@@ -15,7 +15,7 @@ from codeconvoy.schemas.text import decoding
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.shards import Cost
 from codeconvoy.workers.checks.spread import CheckCommand
-from codeconvoy.workers.consumers.runner.trial_merges import TrialMerge
+from codeconvoy.workers.consumers.runner.trial_merges import MergedHeads
 from codeconvoy.workers.runtime.projection.protocol import Records
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
@@ -39,7 +39,7 @@ class PieceOrder(msgspec.Struct, frozen=True, kw_only=True):
 
     id: str
     command: CheckCommand
-    tree: EditedSnapshot | TrialMerge
+    tree: EditedSnapshot | MergedHeads
     files: str
     """The hash of the tree's files. A runner that gets another hash runs nothing."""
 

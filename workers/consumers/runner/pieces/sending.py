@@ -30,7 +30,7 @@ from codeconvoy.workers.consumers.runner.pieces.messages import (
     PieceRecords,
     QueuedEdit,
 )
-from codeconvoy.workers.consumers.runner.trial_merges import TrialMerge
+from codeconvoy.workers.consumers.runner.trial_merges import MergedHeads
 from codeconvoy.workers.running_time import loop_time
 from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS
 from codeconvoy.workers.sandbox.command_log import CommandLog
@@ -65,7 +65,7 @@ class PieceSender:
     failures: TTLCache[tuple[str, str, Shard], str] = field(default_factory=_remember)
     """The runner on which a piece has failed, by the piece's files, command and shard."""
 
-    def for_workspace(self, workspace: str, merges: Mapping[str, TrialMerge] = frozendict()) -> OtherRunners:
+    def for_workspace(self, workspace: str, merges: Mapping[str, MergedHeads] = frozendict()) -> OtherRunners:
         """Return the runners for a workspace's snapshots, and for its trial merges, by their commits."""
         return _WorkspaceRunners(self, workspace, merges)
 
@@ -79,7 +79,7 @@ class PieceSender:
 class _WorkspaceRunners(OtherRunners):
     sender: PieceSender
     workspace: str
-    merges: Mapping[str, TrialMerge]
+    merges: Mapping[str, MergedHeads]
 
     @override
     async def list_rooms(self) -> Mapping[str, RunnerRoom]:
@@ -114,7 +114,7 @@ class _SentCommand(SentCommand):
     workspace: str
     command: CheckCommand
     tree: SnapshotTree
-    merge: TrialMerge | None
+    merge: MergedHeads | None
     files: str
     cost: Cost | None
     key: str

@@ -28,7 +28,7 @@ from codeconvoy.workers.consumers.runner.pieces.messages import (
     PieceOrder,
     PieceRecords,
 )
-from codeconvoy.workers.consumers.runner.trial_merges import TrialMerge, read_trial_merge
+from codeconvoy.workers.consumers.runner.trial_merges import MergedHeads, read_trial_merge
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.running_time import loop_time
@@ -166,7 +166,7 @@ class PieceTaker:
 
     async def _read_tree(self, workspace: str, order: PieceOrder) -> SnapshotTree:
         await self.workspaces.catch_up(workspace)
-        if isinstance(order.tree, TrialMerge):
+        if isinstance(order.tree, MergedHeads):
             if (merged := await read_trial_merge(self.workspaces, self.files, workspace, order.tree)) is None:
                 raise AgentError("the merge has a conflict here")
             return merged

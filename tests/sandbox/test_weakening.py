@@ -94,7 +94,7 @@ class Shop:
         while log.workspace.gate.queue:
             asyncio.run(gate.serve(log.workspace.name, log.workspace.gate.queue[0].proposal))
 
-    async def count_room(self, stack):
+    async def count_free_runs(self, stack):
         return 0
 
     async def run(self, request):

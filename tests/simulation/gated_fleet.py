@@ -195,7 +195,7 @@ class StubChecker:
     fleet: SimulatedGatedFleet
     workspaces: Workspaces
 
-    async def count_room(self, stack) -> int:
+    async def count_free_runs(self, stack) -> int:
         """See `Checker`."""
         return self.fleet.random.choice((0, 0, 2))
 

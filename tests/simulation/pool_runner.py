@@ -185,8 +185,8 @@ class Runner(RunnerBoard):
 
     # `Checker`, `Snapshots` and the sandbox ---------------------------------------------------------
 
-    async def count_room(self, stack) -> int:
-        return await self._checker.count_room(stack)
+    async def count_free_runs(self, stack) -> int:
+        return await self._checker.count_free_runs(stack)
 
     async def run(self, request: CheckRequest) -> CheckRun:
         return await self.job.watch_run(request, self._checker.run)

@@ -54,10 +54,10 @@ async def run_check(
     return _combine_directories(await _side_by_side({folder: run() for folder, run in runs.items()}))
 
 
-async def count_room(commands: SnapshotCommands, tree: SnapshotTree) -> int:
+async def count_free_runs(commands: SnapshotCommands, tree: SnapshotTree) -> int:
     """Return how many further runs of a check could begin on idle places now.
 
-    A split command uses all the places that it can get, so there is room for only one such run.
+    A split command uses all the places that it can get, so only one such run can begin.
     """
     rooms = [commands.preparations.cores.room()]
     if commands.spread and commands.spread.runners:

@@ -116,7 +116,7 @@ class GateWorld(TaskWorld):
         answers = {task: known.answer for task, known in rounds if known.answer}
         return {task for task, answer in answers.items() if answer.check_output and not answer.is_head_red}
 
-    async def count_room(self, stack) -> int:
+    async def count_free_runs(self, stack) -> int:
         """See `Checker`."""
         return max(0, self.width - self._busy)
 

@@ -21,7 +21,7 @@ from codeconvoy.workers.checks.runs.running import Report, RunningCommands
 from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.checks.spread import OtherRunners, Split, Spread
-from codeconvoy.workers.checks.whole_check import count_room, run_check
+from codeconvoy.workers.checks.whole_check import count_free_runs, run_check
 from codeconvoy.workers.consumers.gate.evidence import CheckRun
 from codeconvoy.workers.consumers.gate.stack import Stack
 from codeconvoy.workers.job_projection.protocol import Jobs
@@ -80,7 +80,7 @@ class Checker(Protocol):
         """
         ...
 
-    async def count_room(self, stack: Stack) -> int:
+    async def count_free_runs(self, stack: Stack) -> int:
         """Return how many further runs of the whole check could begin on idle runners now."""
         ...
 
@@ -99,13 +99,13 @@ class SandboxChecker(Checker):
     """Returns the other runners that a workspace may use."""
 
     @override
-    async def count_room(self, stack: Stack) -> int:
+    async def count_free_runs(self, stack: Stack) -> int:
         head = stack.head
         setup = CheckSetup.of_gate(head.base)
         commands = SnapshotCommands(
             self.preparations, setup, is_fresh=setup.fresh_check, spread=self._spread(head.name)
         )
-        return await count_room(commands, await self.snapshots.read(head.name, head.changes))
+        return await count_free_runs(commands, await self.snapshots.read(head.name, head.changes))
 
     def _spread(self, workspace: str) -> Spread:
         return Spread(runners=self.runners_for(workspace) if self.runners_for else None)

@@ -19,7 +19,6 @@ from functools import partial
 import msgspec
 from cachetools import TTLCache
 
-from codeconvoy.schemas import ids
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.errors import AgentError, Relocated, TornState, Unavailable
 from codeconvoy.schemas.job.branch.carrying import is_stacking
@@ -46,7 +45,6 @@ from codeconvoy.workers.checks.blame import latest_failures
 from codeconvoy.workers.checks.missing_tools import suspect_tools
 from codeconvoy.workers.checks.runs.cores import WAIT_SHARE
 from codeconvoy.workers.checks.runs.passes import Reuse
-from codeconvoy.workers.checks.runs.shards import MIN_PIECE_SECONDS
 from codeconvoy.workers.checks.spread import Split
 from codeconvoy.workers.checks.time_limits import (
     ROUND_SECONDS,
@@ -64,7 +62,7 @@ from codeconvoy.workers.consumers.gate.open_runs import OpenRuns
 from codeconvoy.workers.consumers.gate.quotas import QuotaRule
 from codeconvoy.workers.consumers.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.consumers.gate.rejections import rejection_of
-from codeconvoy.workers.consumers.gate.schedule import Schedule, choose_split, is_search, schedule_runs
+from codeconvoy.workers.consumers.gate.schedule import choose_split, is_search, schedule_runs
 from codeconvoy.workers.consumers.gate.search import (
     LandBatch,
     Postpone,
@@ -74,6 +72,7 @@ from codeconvoy.workers.consumers.gate.search import (
     StartRun,
     next_move,
 )
+from codeconvoy.workers.consumers.gate.spare_runs import SpareRuns
 from codeconvoy.workers.consumers.gate.stack import Stack
 from codeconvoy.workers.consumers.gate.stacking import stack_queue
 from codeconvoy.workers.consumers.gate.warm import (
@@ -104,8 +103,6 @@ from codeconvoy.workers.tasks.task_handler import is_awaited
 
 MAX_REMEMBERED = 64
 """The number of workspaces whose runs a worker remembers."""
-MAX_OPEN_RUNS = 16
-"""The most runs of one workspace that overlap."""
 MAX_WAIT_RUNS = 2
 """The longest wait, in runs, for the last changes of a job while they are checked after their turns."""
 MAX_CARRY_SECONDS = 10.0
@@ -252,7 +249,9 @@ class Gate:
 
         if not await is_wanted():
             return None
-        run = await run_while(is_wanted, self.checks.run(request, self._step_id(head), ()), math.inf)
+        run = await run_while(
+            is_wanted, self.checks.run(request, self.checks.make_step_id(head), ()), math.inf
+        )
         return run if await can_land() else None
 
     async def _land_below_queue(
@@ -317,7 +316,7 @@ class Gate:
         """Return whether a later change would get a run of its own, so that this one need not wait."""
         if wait_for_others(memory.latest) <= wait_alone(memory.latest):  # the wait costs less than a run
             return False
-        return await self.checks.checker.count_room(Stack.on(self._workspaces, head)) > 1
+        return await self.checks.checker.count_free_runs(Stack.on(self._workspaces, head)) > 1
 
     async def _is_stacking(self, chosen: Sequence[QueueEntry]) -> bool:
         job = await self._job(chosen[-1].job_id)  # a busy job has other agents, which are waited for too
@@ -399,7 +398,7 @@ class Gate:
                 max_core_wait=task.deadline_seconds / WAIT_SHARE,
                 split=runs[-1].split if runs else Split(),
             )
-            runs.append(await self.checks.run(request, self._step_id(head), runs))
+            runs.append(await self.checks.run(request, self.checks.make_step_id(head), runs))
             return runs[-1]
 
         checked = await run_last_check(run, head.changes, seconds, control, is_flaky=head.gate.flaky > 0)
@@ -635,9 +634,7 @@ class Gate:
         records = stack.batch(size, basis)
         is_current = partial(self._is_current, stack, size)
         if self.snapshots is not None:
-            inspection = Inspection(
-                self.snapshots, self.checks, stack, memory, self._step_of(runs, stack.head)
-            )
+            inspection = Inspection(self.snapshots, self.checks, stack, memory, runs.choose_step(stack.head))
             records = await run_while(is_current, inspection.records(size, basis), math.inf) or []
         early = [item for item in stack.items[:size] if item.proposed.terms.earlier_check_seconds is not None]
         for job_id in sorted({item.entry.job_id for item in early}):
@@ -752,15 +749,16 @@ class Gate:
         schedule = schedule_runs(evidence, move, runs.on_stack())
         wanted = [runs.find(stack, one) for one in (schedule.needed, *schedule.kept)]
         await runs.stop(lambda run: run.tree in memory.trees and run not in wanted and not run.task.done())
-        self._step_of(runs, stack.head)
         if needed := wanted[0]:
             needed.is_needed = True
         else:
             prefix = schedule.needed.prefix
             split = choose_split(evidence, schedule.needed)
             runs.start(stack, schedule.needed, split, is_search=is_search(evidence, prefix), is_needed=True)
-        spare = await self._list_spare(stack, runs, schedule)
-        hedges = list(schedule.hedges)
+        without_suspect = None
+        if schedule.may_skip_suspect:
+            without_suspect = await self._stack_again(stack, [item.entry for item in stack.items[1:]])
+        spare = SpareRuns(runs, stack, evidence, schedule, without_suspect)
         # A later restart would cost the stack more time than it saves the reworks.
         restarts_until = min(run.began for run in runs.runs) + stack.head.gate.usual_seconds / 2
         first = stack.items[0].entry
@@ -775,10 +773,9 @@ class Gate:
             if not await self._is_current(stack, max(1, move.prefix)):
                 return False
             has_arrival = schedule.welcomes_arrivals and self._has_arrival(stack, now, memory)
-            if await self._start_spare(stack, runs, evidence, spare, has_arrival=has_arrival):
+            if await spare.start(has_arrival=has_arrival):
                 return False
-            if not spare:
-                await self._start_hedges(stack, runs, evidence, hedges)
+            await spare.start_fallbacks()
             has_reworks = loop_time() < restarts_until and _has_new_reworks(stack, now, memory)
             if has_reworks or (len(runs.runs) == 1 and await self._is_joined(stack.head, memory)):
                 await runs.stop()
@@ -787,56 +784,13 @@ class Gate:
 
         try:
             if needed:  # a new run has not taken its places yet, so they would count as idle
-                await self._start_spare(stack, runs, evidence, spare, has_arrival=False)
+                await spare.start(has_arrival=False)
             has_ended = await run_while(is_wanted, runs.wait_for_one(), math.inf)
         finally:
             runs.wanted = 0
         runs.collect()
         # Further spare runs with a withdrawn proposal would each be stopped at once.
         return bool(has_ended) and await self._is_current(stack, len(stack.items))
-
-    async def _list_spare(
-        self, stack: Stack, runs: OpenRuns, schedule: Schedule
-    ) -> list[tuple[Stack, StartRun]]:
-        """Return the spare runs of a schedule that have not been made, each with its stack."""
-        if not schedule.may_skip_suspect:
-            return [(stack, move) for move in schedule.spare]
-        others = await self._stack_again(stack, [item.entry for item in stack.items[1:]])
-        if others is None or runs.memory.runs.get(runs.memory.tree_of(others, len(others.items))):
-            return []
-        return [(others, StartRun(len(others.items)))]
-
-    async def _start_spare(
-        self,
-        stack: Stack,
-        runs: OpenRuns,
-        evidence: Evidence,
-        spare: list[tuple[Stack, StartRun]],
-        *,
-        has_arrival: bool,
-    ) -> bool:
-        """Start spare runs on idle runners. Return whether a runner is left for a change that has arrived."""
-        spare[:] = [(other, move) for other, move in spare if runs.find(other, move) is None]
-        if not (spare or has_arrival) or max(runs.memory.latest, runs.age) < MIN_PIECE_SECONDS:
-            runs.wanted = 0
-            return False
-        room = min(await self.checks.checker.count_room(stack), MAX_OPEN_RUNS - len(runs.runs))
-        if has_arrival and room > 0:  # its run also covers the whole of this stack
-            return True
-        for other, move in spare[: max(0, room)]:
-            _start_unneeded(runs, other, move, evidence)
-        runs.wanted = min(MAX_OPEN_RUNS - len(runs.runs), max(0, len(spare) - room, has_arrival))
-        return False
-
-    async def _start_hedges(
-        self, stack: Stack, runs: OpenRuns, evidence: Evidence, hedges: list[StartRun]
-    ) -> None:
-        """Start as many of some runs as leave one runner idle, and remove them from the list."""
-        if hedges and runs.memory.latest >= MIN_PIECE_SECONDS:
-            room = max(0, await self.checks.checker.count_room(stack) - 1)
-            for move in hedges[:room]:
-                _start_unneeded(runs, stack, move, evidence)
-            del hedges[:room]
 
     def _has_arrival(self, stack: Stack, now: WorkspaceView, memory: CheckMemory) -> bool:
         """Return whether a new change has waited long enough for those that arrive together with it."""
@@ -912,19 +866,6 @@ class Gate:
             await self._workspaces.cache_contents(record)
         if own:
             await self._writer.append_all(own)
-
-    def _step_of(self, runs: OpenRuns, head: WorkspaceView) -> str:
-        """Return the id for a further run, which must not hide the open ones."""
-        if not runs.runs:
-            runs.step = self._step_id(head)
-        return runs.step
-
-    def _step_id(self, head: WorkspaceView) -> str:
-        return ids.derived("step", head.name, head.changes, self._writer.source, self._writer.now())
-
-
-def _start_unneeded(runs: OpenRuns, stack: Stack, move: StartRun, evidence: Evidence) -> None:
-    runs.start(stack, move, Split(choose_split(evidence, move).counts), is_search=True, is_needed=False)
 
 
 async def _head_after(merged: MergedCommit) -> WorkspaceView | None:

@@ -51,7 +51,7 @@ class CheckMemory:
     old_tests: dict[tuple[int, int, int], RunResult] = field(default_factory=dict)
     """The results of the head's tests by the head's tree, the checked tree and the attempt."""
     moves: int = 0
-    """The number of times that the gate has scheduled runs."""
+    """The number of moves that left the queue unchanged, such as starting a run. It orders the runs."""
     slowest: float | None = None
     """The duration of the slowest whole run that has ended by itself, in seconds."""
     latest: float = 0.0

@@ -23,6 +23,7 @@ from codeconvoy.workers.consumers.gate.search import StartRun
 from codeconvoy.workers.consumers.gate.stack import Stack
 from codeconvoy.workers.consumers.gate.warm import is_head_new
 from codeconvoy.workers.running_time import loop_time
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.run_while import LOOK_SECONDS, run_while
 
@@ -81,7 +82,14 @@ class OpenRuns:
         same_tree = (run for run in self.runs if run.tree == tree)
         return next((run for run in same_tree if replace(run.move, prefix=move.prefix) == move), None)
 
+    def choose_step(self, head: WorkspaceView) -> str:
+        """Return the step id for a further run. Overlapping runs share one, so screens show them all."""
+        if not self.runs:
+            self.step = self.checks.make_step_id(head)
+        return self.step
+
     def start(self, stack: Stack, move: StartRun, split: Split, *, is_search: bool, is_needed: bool) -> None:
+        step = self.choose_step(stack.head)
         proposals = {item.entry.proposal for item in stack.items[: move.prefix]}
         run = OpenRun(self.memory.tree_of(stack, move.prefix), move, proposals, loop_time(), is_needed)
         request = self._request(stack, move)
@@ -93,7 +101,7 @@ class OpenRuns:
             now = await stack.below.view(stack.head.name)
             return now is not None and run.is_wanted(now.gate.queue)
 
-        work = self._run(request, earlier, inspection, self.memory.moves)
+        work = self._run(request, step, earlier, inspection, self.memory.moves)
         run.task = asyncio.create_task(run_while(is_wanted, work, math.inf))
         self.runs.append(run)
 
@@ -130,13 +138,18 @@ class OpenRuns:
         return Inspection(self.snapshots, self.checks, stack, copy(self.memory), self.step)
 
     async def _run(
-        self, request: CheckRequest, earlier: list[CheckRun], inspection: Inspection | None, order: int
+        self,
+        request: CheckRequest,
+        step: str,
+        earlier: list[CheckRun],
+        inspection: Inspection | None,
+        order: int,
     ) -> tuple[CheckRun, float]:
         began = loop_time()
         ended: list[tuple[CheckRun, float]] = []
 
         async def run_check() -> CheckRun:
-            run = await self.checks.run(request, self.step, earlier)
+            run = await self.checks.run(request, step, earlier)
             if not run.has_passed:
                 place = self.memory.moves  # a run that has begun meanwhile is no control for this failure
             elif run.provenance.has_older_pass:

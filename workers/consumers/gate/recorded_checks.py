@@ -27,6 +27,7 @@ from codeconvoy.workers.consumers.gate.checker import Checker, CheckRequest
 from codeconvoy.workers.consumers.gate.evidence import CheckRun
 from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS
+from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.redact_results import clean_text
 
@@ -45,6 +46,10 @@ class RecordedChecks:
     writer: ProposalWriter
     redact: Redact = PATTERN_REDACTOR
     _numbers: Iterator[int] = field(default_factory=count)
+
+    def make_step_id(self, head: WorkspaceView) -> str:
+        """Return a new id for runs that go on at the same time: see `CheckBegun.step`."""
+        return ids.derived("step", head.name, head.changes, self.writer.source, self.writer.now())
 
     async def run(self, request: CheckRequest, step: str, earlier: Sequence[CheckRun]) -> CheckRun:
         """Run the check once. `earlier` are the runs on the same tree."""

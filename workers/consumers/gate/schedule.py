@@ -11,7 +11,7 @@ Suppose that changes A, B and C arrive a minute apart, and that the suite takes 
 5. A run that compares the head with a suspect stops all others, so that nothing overlaps a control run. Only
    the changes without the suspect may be checked beside it. They land as soon as the suspect has left.
 6. After a rejection, the stack may hold a second culprit. So runners that are still idle check shorter
-   prefixes beside it, which land even if the whole stack fails.
+   prefixes beside it. These *fallbacks* land even if the whole stack fails.
 """
 
 from collections.abc import Collection, Iterator
@@ -22,7 +22,7 @@ from codeconvoy.workers.checks.spread import Split
 from codeconvoy.workers.consumers.gate.evidence import Evidence
 from codeconvoy.workers.consumers.gate.search import StartRun
 
-MAX_HEDGES = 4
+MAX_FALLBACKS = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,8 +34,8 @@ class Schedule:
     """Runs that have begun, and may still decide something."""
     spare: tuple[StartRun, ...] = ()
     """Runs that start as far as runners are idle, the most useful first."""
-    hedges: tuple[StartRun, ...] = ()
-    """Runs that start only if that leaves a runner idle for the next change."""
+    fallbacks: tuple[StartRun, ...] = ()
+    """Runs of shorter prefixes. They start only if that leaves a runner idle for the next change."""
     welcomes_arrivals: bool = False
     """A change that joins the queue should get a spare run."""
     may_skip_suspect: bool = False
@@ -54,13 +54,13 @@ def schedule_runs(evidence: Evidence, move: StartRun, running: Collection[StartR
         return Schedule(move, may_skip_suspect=move.is_proof and len(evidence.prefixes) > 1)
     useful = [run for run in whole if failing is None or run.prefix < failing] or [move]
     spare = [move]
-    hedges = []
+    fallbacks = []
     if failing is None:  # the move checks only the first proposal if that may collide
         spare.append(replace(move, prefix=evidence.prefixes[-1]))
         if evidence.has_failed_lately:
             checked = {0, *(run.prefix for run in (*useful, *spare))}
-            shorter = islice(_halve_gaps(checked), max(0, MAX_HEDGES + 1 - len(useful)))
-            hedges = [replace(move, prefix=prefix) for prefix in shorter]
+            shorter = islice(_halve_gaps(checked), max(0, MAX_FALLBACKS + 1 - len(useful)))
+            fallbacks = [replace(move, prefix=prefix) for prefix in shorter]
     elif move.is_bisection:
         checked = {0, failing, *(run.prefix for run in useful)}
         spare = [replace(move, prefix=prefix) for prefix in _halve_gaps(checked)]
@@ -68,7 +68,7 @@ def schedule_runs(evidence: Evidence, move: StartRun, running: Collection[StartR
         needed=useful[0],
         kept=tuple(useful[1:]),
         spare=tuple(run for run in dict.fromkeys(spare) if run not in useful),
-        hedges=tuple(hedges),
+        fallbacks=tuple(fallbacks),
         welcomes_arrivals=failing is None,
     )
 

@@ -620,7 +620,10 @@ class BranchResult(Shape):
     branch: str = "Your branch."
     owner: str = "The owner of the result; empty if it has none."
     result_branch: str = "The branch that holds the result; empty until it is chosen."
-    goals: list[ResultGoal] = "The goals that are pending, and the others of the latest workspace."
+    goals: list[ResultGoal] = (
+        "The goals that are pending, and the others of the latest workspace. Once those are applied, also "
+        "the applied goals of the 24 hours before the latest job."
+    )
     pull_requests: list[PullStatus] = "The open pull requests, and those of these goals."
     problem: str = "Why the latest job has not succeeded, if none of its goals shows that."
     left_out: str = "A sentence on goals with their own pull request or workspace, which need an id to apply."

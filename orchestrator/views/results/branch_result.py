@@ -33,6 +33,7 @@ from codeconvoy.workers.result.resets import last_reset
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 
 GoalAction = Literal["stop", "retry", "drop", "restore"]
+_DAY_MS = 24 * 3_600_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +107,11 @@ class BranchResult:
 
     @cached_property
     def goals(self) -> Sequence[GoalView]:
+        """The goals that every front end lists and counts."""
+        return [*self.applied_earlier, *self.present_goals]
+
+    @cached_property
+    def present_goals(self) -> Sequence[GoalView]:
         """The goals that are pending, and the others that have shared the latest workspace."""
         latest = self.job.spec.workspace if self.job.spec else ""
 
@@ -130,12 +136,22 @@ class BranchResult:
         """The goals that the user has not dropped."""
         return [goal for goal in self.goals if goal.status is not GoalStatus.DROPPED]
 
-    @property
+    @cached_property
     def applied_earlier(self) -> list[GoalView]:
-        """The goals that were applied from earlier workspaces, and no longer count for this result."""
-        shown = {goal.goal_id for goal in self.goals}
+        """The applied goals of the day before the latest job, once the present goals are applied too.
+
+        Suppose that a user applies two goals, and then runs a third. Until that is applied, the count is
+        about what `apply` will bring: "1 of 1 ready". Afterwards it is "3 of 3 applied".
+        """
+        present = self.present_goals
+        is_pending = self.open_views or any(goal.status.is_pending or goal.awaits_apply for goal in present)
+        if is_pending or all(goal.status is not GoalStatus.APPLIED for goal in present):
+            return []
+        shown = {goal.goal_id for goal in present}
+        since = self.job.submitted_at - _DAY_MS
         applied = (goal for goal in self.history if goal.status is GoalStatus.APPLIED)
-        return [goal for goal in applied if goal.goal_id not in shown]
+        recent = (goal for goal in applied if goal.goal_id not in shown and goal.job.updated_at > since)
+        return [goal for goal in recent if not self.separate_workspace(goal.jobs[-1])]
 
     @property
     def presumptions(self) -> list[str]:

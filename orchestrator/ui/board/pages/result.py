@@ -32,6 +32,7 @@ from codeconvoy.schemas.results import PullRequestLink
 GOALS_PER_PAGE = 10
 PREVIEW_SECONDS = 2.0
 """The seconds between two renderings while an application runs, since its state is in no log."""
+_ONLY_LAST_DIFF = "The diff has the goals that were applied last. For an earlier one, choose its **Diff**."
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +141,7 @@ async def show(visit: Visit) -> PageView:
     needs = [find_attention(view.job, inbox, continued) for view in result.views]
     earlier = result.goals if result.is_earlier else None
     summary = await asyncio.to_thread(summarize_result, inbox, now_ms(), earlier)
-    if chosen or since:  # the diff is only a part
+    if chosen or since or (inbox.applied_earlier and not result.is_earlier):  # the diff is only a part
         summary = replace(summary, size=DiffSize(0))
     elif files := diff.section.files:
         moves = [(file.moved_from, file.path) for file in files if file.moved_from]
@@ -191,13 +192,13 @@ async def read_result(visit: Visit, job: JobState) -> ShownResult | None:
 
 
 async def _select(visit: Visit, job: JobState, inbox: BranchInbox) -> ShownResult:
-    current = {member.job_id for goal in inbox.goals for member in goal.jobs} | {inbox.job.job_id}
+    current = {member.job_id for goal in inbox.present_goals for member in goal.jobs} | {inbox.job.job_id}
     is_earlier = job.ended and job.job_id not in current
     notes: Sequence[str] = ()
     if not is_earlier:
         whole = await whole_result_of(visit.fleet, inbox, job)
         inbox = inbox.part_with(job)
-        notes = whole.notes
+        notes = (*whole.notes, _ONLY_LAST_DIFF) if inbox.applied_earlier else whole.notes
         if inbox.to_apply or inbox.open_views:
             parts = [part.changes for part in whole.ready_parts or whole.parts]
             return ShownResult(inbox, inbox.goals, parts, notes, is_ready=bool(whole.ready_parts))

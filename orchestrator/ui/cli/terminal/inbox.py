@@ -74,8 +74,6 @@ def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
     for view in inbox.open_views or inbox.views[-1:]:
         url = urls.get(view.job.spec.workspace) if view.job.spec else None
         job_rows[url] += _job_rows(view, inbox, now)
-    if (earlier := inbox.applied_earlier) and not inbox.is_pending:
-        yield "earlier", one_line(f"also applied: {quoted_titles(goal.title for goal in reversed(earlier))}")
     yield from _dropped_rows(inbox)
     yield from job_rows[None]
     if inbox.problem:

@@ -95,7 +95,7 @@ def test_each_look_reads_the_reflogs_once_for_all_workspaces(jobs, monkeypatch):
     git(jobs.repo, "reset", "--hard", "HEAD~1")  # only the reflogs show the merge now
     read = Mock(wraps=observing.read_reflog)
     monkeypatch.setattr(observing, "read_reflog", read)
-    assert states(jobs) == {"b.txt": "applied"}
+    assert states(jobs) == {"a.txt": "applied", "b.txt": "applied"}
     assert [call.args[1] for call in read.call_args_list] == ["refs/heads/main", "HEAD"]
 
 

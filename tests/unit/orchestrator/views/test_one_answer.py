@@ -10,6 +10,7 @@ from functools import cache
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+from msgspec import structs
 
 from codeconvoy.orchestrator.actions.continuing.retry import retry, retry_task
 from codeconvoy.orchestrator.client import AsyncClient
@@ -235,10 +236,45 @@ def test_status_shows_the_applied_goals_of_two_jobs(jobs, between):
     elif between.startswith("an apply"):
         jobs.apply(goal_ids(first)["add b"] if between == "an apply of one goal" else None)
     jobs.run("add c")
+    assert between != "an apply" or inbox_of(jobs).progress == "1 of 1 ready"
     jobs.apply()
-    text = "\n".join(line.plain for line in status_screen(inbox_of(jobs), 0, 100, None))
-    assert sorted(set(re.findall(r"add \w", text))) == ["add a", "add b", "add c"]
-    assert between.startswith("an apply") or "3 of 3 applied" in text
+    lines = [line.plain for line in status_screen(inbox_of(jobs), 0, 100, None)]
+    assert lines[0].startswith("main · 3 of 3 applied")
+    assert sorted(re.findall(r"✓ (add \w) +applied", "\n".join(lines))) == ["add a", "add b", "add c"]
+    assert_one_answer(jobs)
+
+
+@pytest.mark.parametrize(("hours", "count"), [(23, "2 of 2 applied"), (25, "1 of 1 applied")])
+def test_an_applied_goal_is_listed_for_a_day(jobs, hours, count):
+    for goal in ("add a", "add b"):
+        jobs.run(goal)
+        jobs.apply()
+    inbox = inbox_of(jobs)
+    first, last = inbox.views
+    later = structs.replace(last.job, submitted_at=first.job.updated_at + hours * 3_600_000)
+    assert replace(inbox, views=[first, replace(last, job=later)]).progress == count
+
+
+def test_applied_goals_are_not_listed_beside_a_later_goal_that_was_dropped_or_has_failed(jobs):
+    jobs.run("add a")
+    jobs.apply()
+    jobs.undo(goal_ids(jobs.run("add b"))["add b"])
+    assert inbox_of(jobs).progress == "1 dropped"
+    jobs.run("add c", "fail d")
+    jobs.apply()
+    assert inbox_of(jobs).progress == "1 of 2 applied"
+
+
+def test_the_board_notes_that_its_diff_lacks_the_goals_that_were_applied_earlier(jobs):
+    first = jobs.run("add a")
+    jobs.apply()
+    last = jobs.run("add b")
+    jobs.apply()
+    earlier, present = (visit(jobs, job, result_page.show).values for job in (first, last))
+    assert [text for text, _ in present["summary"].verdict[:2]] == ["2 of 2 applied", "check passes"]
+    assert (present["summary"].size.files, earlier["summary"].size.files) == (0, 1)
+    assert ("applied last" in str(present["notes"]), "applied last" in str(earlier["notes"])) == (True, False)
+    assert [goal.title for goal in earlier["goals"]] == ["add a"]
 
 
 def test_a_stopped_goal_is_no_failure_and_needs_nobody(jobs):

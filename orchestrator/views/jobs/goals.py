@@ -139,6 +139,10 @@ class GoalView:
     def with_status(self, status: GoalStatus, detail: str = "") -> GoalView:
         return replace(self, status=status, detail=detail, is_cause=False)
 
+    def with_tasks_of(self, job_ids: Set[str]) -> GoalView:
+        """Return the goal with the cost and the turns of only these jobs."""
+        return replace(self, paid_tasks=[task for task in self.paid_tasks if task.job.job_id in job_ids])
+
     def with_moves(self, moves: Sequence[tuple[str, str]]) -> GoalView:
         """Count each moved file once, if the goal is ready and its detail begins with a count of files."""
         own_moves = [move for move in moves if self.paths >= set(move)]

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
+from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView
 from codeconvoy.orchestrator.views.jobs.job_view import JobView, view_with_changes
 from codeconvoy.orchestrator.views.pull_requests.proposed_goals import TITLE_CHARS, ProposedGoal, choose_title
@@ -17,7 +18,7 @@ from codeconvoy.orchestrator.views.results.undone import (
     UNDONE,
 )
 from codeconvoy.schemas.budget import dollars
-from codeconvoy.schemas.job.cost import has_ledger, shown_cost
+from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.life_cycle.outcome import UnitOutcome, list_gaps, outcome_of
 from codeconvoy.schemas.job.reviews.voting import ballots_of
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -273,12 +274,10 @@ class WorkspaceReport:
         return ""
 
     def _cost(self) -> str:
-        exact = [job for job in self.jobs if has_ledger(job)]
-        usd = sum(shown_cost(job) for job in self.jobs)
-        jobs = f"{len(self.jobs)} job{'s' if len(self.jobs) > 1 else ''}"
-        if not usd:
+        jobs = counted(len(self.jobs), "job")
+        if not (usd := self._summary.usd):
             return f"No cost was reported in {jobs}."
-        return f"{'At least ' if len(exact) < len(self.jobs) else ''}{dollars(usd)} in {jobs}."
+        return f"{'' if all(map(has_ledger, self.jobs)) else 'At least '}{dollars(usd)} in {jobs}."
 
 
 def _spec_of(job: JobState) -> JobSpec:
@@ -349,6 +348,7 @@ def _as_campaign(parts: Sequence[GoalView], last: JobView) -> GoalView:
         last.campaign.progress,
         role=parts[0].role,
         authors=[author for part in parts for author in _as_in_diff(part).authors],
+        paid_tasks=[task for part in parts for task in part.paid_tasks],
         has_succeeded=status is GoalStatus.READY,
     )
 

@@ -9,7 +9,6 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.views.jobs.gate import describe_flaky
 from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
-from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import describe_overlap, reply_command, short_goal
 from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.job.campaign.task_goal import count_of
@@ -187,8 +186,10 @@ def _list_task_points(state: TaskState, goal: GoalView) -> Iterator[Point]:
         yield Point(PointKind.IGNORED, text, goal, public_text=public_text)
 
 
-def list_change_points(view: JobView, goals: dict[str, GoalView]) -> Iterator[Point]:
-    """Yield what a job's changes have done to tests and to others' work. `goals` are by task id."""
+def list_change_points(view: JobView, by_task: Mapping[str, GoalView]) -> Iterator[Point]:
+    """Yield what a job's changes have done to tests and to others' work. Dropped goals don't count."""
+    own = ((task_id, by_task[task_id]) for task_id in view.job.tasks if task_id in by_task)
+    goals = {task_id: goal for task_id, goal in own if goal.status is not GoalStatus.DROPPED}
     for state in view.weakening_tasks:
         if goal := goals.get(state.task.task_id):
             yield Point(PointKind.WEAKENED, "; ".join(describe_findings(view.weakened_by(state))), goal)
@@ -225,9 +226,9 @@ def list_meeting_points(meetings: Iterable[Meeting], goals: Mapping[str, GoalVie
         yield Point(PointKind.MEETING, text, goal, meeting.path)
 
 
-def list_conflict_points(goals: Sequence[Sequence[TaskView]]) -> Iterator[Point]:
-    """Yield the files in which agents have resolved conflicts. Each goal is given as its tasks."""
-    landed = [[task.state for task in tasks if task.state.changed] for tasks in goals]
+def list_conflict_points(goals: Sequence[GoalView]) -> Iterator[Point]:
+    """Yield the files in which agents have resolved conflicts."""
+    landed = [[task.state for task in goal.paid_tasks if task.state.changed] for goal in goals]
     resolvers = Counter[str]()
     editors = Counter[str]()
     for states in landed:

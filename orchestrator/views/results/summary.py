@@ -3,7 +3,6 @@
 The end of `convoy run`, `convoy status`, the board and a pull request only format this view.
 """
 
-from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
@@ -19,7 +18,6 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import asks_for_ci
 from codeconvoy.orchestrator.views.results import read_first
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, goals_now
 from codeconvoy.orchestrator.views.results.read_first import Point, PointKind
-from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.branch.publication import last_check
 from codeconvoy.schemas.parts.meetings import Meeting
@@ -145,18 +143,15 @@ def summarize(
         meetings: those with commits that the result has not taken in.
     """
     latest = latest or views[-1:]
+    by_task = {task.state.task.task_id: goal for goal in goals for task in goal.paid_tasks}
+    paying = {view.job.job_id for view in views}
+    goals = [goal.with_tasks_of(paying) for goal in goals]
     kept = [goal for goal in goals if goal.status is not GoalStatus.DROPPED]
-    tasks: defaultdict[str, list[TaskView]] = defaultdict(list)
-    for view in views:
-        for task_id, goal in _find_goals(view, goals).items():
-            tasks[goal.goal_id].append(view.task(view.job.tasks[task_id]))
-    dearest_first = sorted(kept, key=lambda goal: -sum(task.usd for task in tasks[goal.goal_id]))
+    dearest_first = sorted(kept, key=lambda goal: -goal.usd)
     points = [point for goal in dearest_first for point in read_first.list_goal_points(goal)]
-    points += read_first.list_conflict_points([tasks[goal.goal_id] for goal in kept])
-    by_task: dict[str, GoalView] = {}
+    points += read_first.list_conflict_points(kept)
     for view in (*others, *views):
-        points += read_first.list_change_points(view, _find_goals(view, kept))
-        by_task |= _find_goals(view, goals)
+        points += read_first.list_change_points(view, by_task)
     recorded = (meeting for view in (*others, *views) for meeting in view.meetings)
     points += read_first.list_meeting_points((*recorded, *meetings), by_task)
     # If later jobs have continued all goals of a job, its own warnings are outdated.
@@ -167,10 +162,10 @@ def summarize(
     for view in latest:
         points += (*read_first.list_branch_points(view), *read_first.list_check_points(view))
     verdicts = {verdict for view in latest if (verdict := _judge_check(view, views))}
-    has_landed = any(task.state.changed for goal in kept for task in tasks[goal.goal_id])
+    has_landed = any(task.state.changed for goal in kept for task in goal.paid_tasks)
     if not has_landed and not any(goal.status in (GoalStatus.READY, GoalStatus.APPLIED) for goal in kept):
         verdicts &= {CheckVerdict.FAILED}  # a pass would be that of other work
-    pending = (task for goal in kept if goal.status.is_pending for task in tasks[goal.goal_id])
+    pending = (task for goal in kept if goal.status.is_pending for task in goal.paid_tasks)
     return Summary(
         count=progress(goals),
         check=min(verdicts, key=list(CheckVerdict).index, default=None),
@@ -178,7 +173,7 @@ def summarize(
         size=DiffSize(len({path for task in pending for path in task.state.changed})),
         usd=total_usd(views),
         seconds=total_seconds(views, now),
-        goals=[replace(goal, paid_tasks=tasks[goal.goal_id]) for goal in goals],
+        goals=goals,
         points=read_first.rank_points(points),
     )
 
@@ -242,19 +237,6 @@ def with_branch(view: JobView, published: Published | None, gate: GateState) -> 
     """Return a job with the present state of its workspace. An undo or `convoy publish` changes that."""
     job = msgspec.structs.replace(view.job, published=published)
     return replace(view, job=job, observed=replace(view.observed, gate=gate))
-
-
-def _find_goals(view: JobView, goals: Sequence[GoalView]) -> dict[str, GoalView]:
-    """Return the goal of each task that works for one of `goals`, also as a reviewer or a tester."""
-    job = view.job
-    by_id = {task.state.task.goal_id: goal for goal in goals for task in goal.authors}
-    found = {}
-    for task_id, state in job.tasks.items():
-        authors = job.units[state.unit].authors if state.unit in job.units else ()
-        goal_ids = (job.tasks[member].task.goal_id for member in (task_id, *authors))
-        if goal := next(filter(None, map(by_id.get, goal_ids)), None):
-            found[task_id] = goal
-    return found
 
 
 def _judge_check(view: JobView, views: Sequence[JobView]) -> CheckVerdict | None:

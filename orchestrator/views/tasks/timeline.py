@@ -98,7 +98,7 @@ class Timeline:
         if new.status in (TaskStatus.FAILED, TaskStatus.CANCELLED):
             kind = MarkKind.FAILED if new.status is TaskStatus.FAILED else MarkKind.STOPPED
             history.marks.append(RoundMark(kind, at, new.reason))
-        elif old is not None and _was_sent_back(old, new):
+        elif old is not None and was_sent_back(old, new):
             history.marks.append(RoundMark(MarkKind.SENT_BACK, at, new.reason))
 
     def _note_answer(self, history: TaskHistory, fact: RoundAnswered) -> None:
@@ -113,6 +113,6 @@ class Timeline:
                 break
 
 
-def _was_sent_back(old: TaskState, new: TaskState) -> bool:
+def was_sent_back(old: TaskState, new: TaskState) -> bool:
     has_ended = old.status is TaskStatus.HELD or new.task.round > old.task.round
     return old.status.is_open and has_ended and new.status in _NEW_TRY and bool(new.reason)

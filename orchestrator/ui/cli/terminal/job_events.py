@@ -9,7 +9,6 @@ from codeconvoy.orchestrator.ui.cli.terminal.gate import gate_changes
 from codeconvoy.orchestrator.ui.cli.terminal.goal_table import ID_CHARS
 from codeconvoy.orchestrator.ui.cli.terminal.open_requests import requests_of
 from codeconvoy.orchestrator.ui.cli.terminal.plans import plan_notices
-from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_progress
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
 from codeconvoy.orchestrator.views.jobs.attempts import BEING_UPDATED, uncarried_goals
 from codeconvoy.orchestrator.views.jobs.gate import describe_passing
@@ -18,6 +17,7 @@ from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.pull_requests.pull_status import status_with_ci
 from codeconvoy.orchestrator.views.results.inbox import goals_now
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
+from codeconvoy.orchestrator.views.tasks.timeline import was_sent_back
 from codeconvoy.orchestrator.views.tasks.waiting import WaitCause, describe_activity, trouble_of
 from codeconvoy.orchestrator.views.titles import label_of, reason_of, short_goal, subject_of
 from codeconvoy.schemas.events import Strategy
@@ -204,7 +204,6 @@ def _task_events(earlier: JobView | None, view: JobView) -> Iterator[str]:
     for task_id, state in sorted(after.tasks.items(), key=lambda item: not item[1].author):
         old = before.tasks.get(task_id) if before else None
         yield from _task_changes(old, view.task(state))
-        yield from _order_changes(old, view.task(state))
     yield from _delays(before, after, of_goals=True)
     known = earlier.conflicts if earlier else {}
     for path, strategy in view.conflicts.items():
@@ -248,33 +247,19 @@ def _name_of(state: TaskState) -> str:
     return f"{state.task.role} {plain(label_of(state))}".rstrip()
 
 
-def _order_changes(old: TaskState | None, task: TaskView) -> Iterator[str]:
+def _task_changes(old: TaskState | None, task: TaskView) -> Iterator[str]:
+    """Yield a task's new round or status, in the words of the board's timeline."""
     new = task.state
     if isinstance(new.result, Planned) and (old is None or old.result is None):
         yield from (f"planned {spec_line(planned)}" for planned in new.result.tasks)
-    elif old is None and new.waits_for_needs:
-        yield f"{new.task.role} {plain(label_of(new))}: {short_line(task.waiting)}"
-    elif old is not None and old.is_blocked and not new.is_blocked and new.status.is_open:
-        yield f"{new.task.role} {plain(label_of(new))}: its needs are met"
-
-
-def _task_changes(old: TaskState | None, task: TaskView) -> Iterator[str]:
-    new = task.state
-    is_quiet = (
-        new.task.role in (GIT_ROLE, MERGE_ROLE)
-        or is_preflight(new.task.work)
-        or isinstance(new.result, Found)
-    )
-    if is_quiet and new.status is TaskStatus.DONE:
+    is_routine = new.task.role in (GIT_ROLE, MERGE_ROLE) or isinstance(new.result, Found)
+    if (is_routine or is_preflight(new.task.work)) and new.status is TaskStatus.DONE:
         return
-    what = _name_of(new)
-    if step := review_progress(old, new):
-        yield f"{what}: {short_line(step)}"
-    elif old is not None and new.task.round > old.task.round and new.acceptance is None:
-        yield f"{what}: round {new.task.round}" + (f": {short_line(new.reason)}" if new.reason else "")
-    elif (old is None or old.status is not new.status) and not new.status.is_open:
-        detail = new.reason or task.answer
-        yield f"{what}: {new.status}" + (f": {short_line(detail)}" if detail else "")
+    is_further_round = old and new.task.round > old.task.round and new.acceptance is None
+    if is_further_round or (old and was_sent_back(old, new)):
+        yield f"{_name_of(new)}: round {new.task.round}: {short_line(new.reason)}".removesuffix(": ")
+    elif new.status is not (old.status if old else TaskStatus.DISPATCHED):  # a plain start is no news
+        yield f"{_name_of(new)}: {task.status}: {short_line(task.detail)}".removesuffix(": ")
 
 
 def _delays(before: JobState | None, after: JobState, *, of_goals: bool) -> Iterator[str]:

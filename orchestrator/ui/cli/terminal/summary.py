@@ -7,7 +7,6 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted, plain, shor
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import campaign_summary
 from codeconvoy.orchestrator.ui.cli.terminal.cells import Importance, Row
 from codeconvoy.orchestrator.ui.cli.terminal.inbox import next_rows_of_job
-from codeconvoy.orchestrator.ui.cli.terminal.reviews import review_summary
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import question_lines
 from codeconvoy.orchestrator.views.coverage import command_rows, trial_rows
 from codeconvoy.orchestrator.views.jobs.avoidable_cost import avoidable_line
@@ -189,7 +188,10 @@ def _results(view: JobView, moves: Sequence[tuple[str, str]]) -> Iterator[Row]:
         edits = counted(sum(resolved.values()), "edit")
         yield Row("merged", f"{edits} of files that others edited at once: {ways}", Importance.IF_ROOM)
     if job.spec is not None and job.spec.accept.reviewers:
-        yield Row("reviews", review_summary(job))
+        authors = {state.author for state in job.tasks.values() if state.author}
+        accepted = sum(1 for author in authors if job.tasks[author].changed)
+        votes = f"{counted(job.tally.approvals, 'approval')}, {counted(job.tally.rejections, 'rejection')}"
+        yield Row("reviews", f"{accepted} of {counted(len(authors), 'change')} accepted; {votes}")
     elif job.spec is not None and job.spec.pipeline.review and JobMode.FILES in job.spec.mode:
         approved, asked = view.files_approved
         yield Row("reviews", f"{approved} of {asked} changed files approved")

@@ -17,13 +17,14 @@ from codeconvoy.orchestrator.views.jobs.job_report import report_of
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.tasks.waiting import Observations, awaited_roles
 from codeconvoy.orchestrator.views.titles import goal_of, short_goal
+from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import JobState, TaskStatus
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded, JobStatus
-from codeconvoy.schemas.job_spec import Budget, Pipeline, Retry, TaskSpec
-from codeconvoy.schemas.results import Worked
-from codeconvoy.schemas.tasks import EditWork, TestWork
+from codeconvoy.schemas.job_spec import AcceptSpec, Budget, Pipeline, Retry, TaskSpec
+from codeconvoy.schemas.results import Reviewed, Worked
+from codeconvoy.schemas.tasks import EditWork, ReviewWork, TestWork
 from codeconvoy.workers.coding.turns.activities import Activity
 from tests.support.samples.submitted import submitted
 from tests.support.samples.summaries import piped_rows
@@ -61,7 +62,7 @@ def test_a_job_is_shown_from_look_to_look() -> None:
     shown = [list(verbose_events(JobView(before), JobView(after))) for before, after in pairwise(looks)]
     assert shown == [
         ["begins at commit c0ffee, 2 files"],
-        ["generator a.py: done", "a.py done"],
+        ["generator a.py: landed: change 1", "a.py done"],
         [
             "generator b.py: failed: the model\\x1b[2J refused",
             "b.py failed: generator: the model\\x1b[2J refused",
@@ -83,7 +84,7 @@ def test_conflicts_and_further_rounds_are_shown_with_their_reason() -> None:
     looks.append(world.state)
     shown = [list(verbose_events(JobView(before), JobView(after))) for before, after in pairwise(looks)]
     assert shown == [
-        ["conflict on a.py: trying to merge it with git"],
+        ["generator a.py: merging", "conflict on a.py: trying to merge it with git"],
         ["generator a.py: round 2: both changed f", "conflict on a.py: it goes back to its author"],
     ]
     world.writes(world.one(EditWork))
@@ -91,6 +92,27 @@ def test_conflicts_and_further_rounds_are_shown_with_their_reason() -> None:
     lines = dict(piped_rows(JobView(world.state), 0))
     assert lines["merged"] == "1 edit of files that others edited at once: 1 by the later agent"
     assert "by git" not in str(lines), "a try that has failed does not matter any more"
+
+
+def test_the_steps_of_a_review_have_the_words_of_the_board() -> None:
+    tasks = (TaskSpec(role="codex", goal="Tax", id="a"), TaskSpec(role="codex", goal="Fee", needs=("a",)))
+    world = JobWorld(spec(files=(), tasks=tasks, pipeline=EDITS_ONLY, accept=AcceptSpec(reviewers=("r",))))
+    looks = [world.state]
+    world.imports()
+    looks.append(world.state)
+    world.answer(world.one(EditWork)[0], AnswerKind.HELD, held=1)
+    looks.append(world.state)
+    task, work = world.one(ReviewWork)
+    world.answer(task, result=Reviewed(approved=False, lens="", comments=("Too high",), held=work.held))
+    looks.append(world.state)
+    shown = [list(verbose_events(JobView(before), JobView(after))) for before, after in pairwise(looks)]
+    assert shown[:2] == [
+        ["begins at commit c0ffee", "codex Fee: waiting: waits for a"],
+        ["codex [a] Tax: in review"],
+    ]
+    vote, further_round = shown[2]
+    assert vote == "r review of Tax: rejected: Too high"
+    assert further_round.startswith("codex [a] Tax: round 2")
 
 
 def test_coding_agents_are_shown_at_work() -> None:

@@ -27,7 +27,7 @@ from codeconvoy.orchestrator.ui.board.visit import PageView
 from codeconvoy.orchestrator.views import titles
 from codeconvoy.orchestrator.views.jobs.cost import budget_parts, cost_of
 from codeconvoy.orchestrator.views.jobs.gate import describe_passing
-from codeconvoy.orchestrator.views.jobs.goals import most_urgent, progress
+from codeconvoy.orchestrator.views.jobs.goals import count_labels, most_urgent, progress
 from codeconvoy.orchestrator.views.jobs.plan import describe_revision, plan_of
 from codeconvoy.orchestrator.views.results.read_first import count_points
 from codeconvoy.schemas.budget import dollars
@@ -148,6 +148,7 @@ class Renderer:
             *(titles.first_line, title_of, titles.task_title, titles.job_title, last_cause),
             *(titles.repository_title, titles.quoted_titles, titles.relation_of, most_urgent, count_points),
             *(
+                count_labels,
                 gather_files,
                 open_command,
                 describe_step,

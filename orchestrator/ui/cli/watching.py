@@ -78,7 +78,7 @@ QUIET_POLL_SECONDS = 0.5
 """The time between polls once nothing has changed for `SETTLE_SECONDS`, as while agents think."""
 PILOT_LINES = 500
 LOGGED_GOALS = 40
-"""More goals are grouped by state in the whole summary of a job."""
+"""If a job has more goals, its whole summary lists only the most urgent ones."""
 
 Show = Callable[[JobView | None, JobView], None]
 

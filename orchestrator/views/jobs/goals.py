@@ -339,6 +339,11 @@ def most_urgent(goals: Sequence[GoalView], count: int) -> Sequence[GoalView]:
     return sorted(goals, key=lambda goal: goal.urgency)[:count]
 
 
+def count_labels(goals: Sequence[GoalView]) -> Counter[str]:
+    """Count goals by their label, the most urgent first."""
+    return Counter(goal.label for goal in sorted(goals, key=lambda goal: goal.urgency))
+
+
 def progress(goals: Sequence[GoalView], *, for_programs: bool = False) -> str:
     """Count goals, such as `2 of 5 ready, 1 applied`. Every front end counts by this function.
 

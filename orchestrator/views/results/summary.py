@@ -98,14 +98,6 @@ class Summary:
         return sorted(self.goals, key=lambda goal: (goal.urgency, goal.goal_id not in warned, -goal.usd))
 
     @property
-    def groups(self) -> dict[str, list[GoalView]]:
-        """The goals by their label, the most urgent first."""
-        groups: dict[str, list[GoalView]] = {}
-        for goal in self.by_urgency:
-            groups.setdefault(goal.label, []).append(goal)
-        return groups
-
-    @property
     def read_first(self) -> Sequence[Point]:
         return self.points[:READ_FIRST]
 

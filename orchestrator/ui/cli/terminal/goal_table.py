@@ -1,8 +1,6 @@
 """Lays goals out as a table: in the live view, in the summary and in `convoy status`."""
 
-from collections import Counter
 from collections.abc import Callable, Sequence
-from itertools import islice
 from statistics import median_low
 
 from rich.cells import cell_len
@@ -10,7 +8,7 @@ from rich.text import Text
 
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.ui.cli.terminal.cells import fitted, fitted_distinctly, one_line
-from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView, count_labels
 from codeconvoy.orchestrator.views.results.summary import Summary
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.parts.reports import INCOMPLETE
@@ -39,17 +37,22 @@ _MAX_ROLE_WIDTH = 24
 _MAX_PADDED_PHRASE = 100
 _MAX_TITLE_WIDTH = 80
 """One long title would move the other columns far from all short ones."""
-_GROUPED_LINES = 10
+_SELECTION_LINES = 10
 _GAP = "  "
 
 
 def live_table(goals: Sequence[GoalView], width: int, height: int, chosen: str = "") -> list[Text]:
-    """Return a line for each goal. If they don't fit, show the most urgent ones, and count the rest.
+    """Return a line for each goal. The columns don't move when a status changes."""
+    shown, rest = _choose_goals(goals, height, chosen)
+    return [*_table(shown, lambda goal: goal.phrase, width, chosen, is_live=True), *rest]
 
-    The goal whose id is `chosen` is marked, and never left out. The columns don't move when a status changes.
-    """
+
+def _choose_goals(
+    goals: Sequence[GoalView], height: int, chosen: str = ""
+) -> tuple[Sequence[GoalView], list[Text]]:
+    """Return the most urgent goals that fit, and a line that counts the rest. `chosen` is never left out."""
     if len(goals) <= height:
-        return _table(goals, lambda goal: goal.phrase, width, chosen, is_live=True)
+        return goals, []
     room = max(0, height - 1)
     # Many failures must not hide all agents that are still spending money.
     failed = [index for index, goal in enumerate(goals) if goal.status is GoalStatus.FAILED]
@@ -60,14 +63,14 @@ def live_table(goals: Sequence[GoalView], width: int, height: int, chosen: str =
         return not chosen or goal.goal_id != chosen, goal.urgency
 
     ranked = sorted(range(len(goals)), key=rank)
-    hidden = sorted((goals[index] for index in ranked[room:]), key=lambda goal: goal.urgency)
-    counts = ", ".join(f"{count} {label}" for label, count in Counter(goal.label for goal in hidden).items())
-    more = Text(f"  … {counted(len(hidden), 'other')}: {counts}", "dim")
-    return [*live_table([goals[index] for index in sorted(ranked[:room])], width, room, chosen), more]
+    hidden = [goals[index] for index in ranked[room:]]
+    counts = ", ".join(f"{count} {label}" for label, count in count_labels(hidden).items())
+    rest = Text(f"  … {counted(len(hidden), 'other')}: {counts}", "dim")
+    return [goals[index] for index in sorted(ranked[:room])], [rest]
 
 
 def summary_table(summary: Summary, width: int, height: int, *, is_worded: bool = False) -> list[Text]:
-    """Return a line for each goal. If they don't fit, group them by status, and show the first of each.
+    """Return a line for each goal. If they don't fit, list a few in the order of their urgency.
 
     A table that `is_worded` has the word for a ready goal, and not only its sign.
     """
@@ -77,19 +80,8 @@ def summary_table(summary: Summary, width: int, height: int, *, is_worded: bool 
 
     if len(summary.goals) <= height:
         return _table(summary.goals, describe, width)
-    groups = summary.groups
-    share = max(0, min(height, _GROUPED_LINES) // len(groups) - 1)
-    shown = iter(_table([goal for group in groups.values() for goal in group[:share]], describe, width))
-    lines: list[Text] = []
-    for label, group in groups.items():
-        lines += islice(shown, min(share, len(group)))
-        if hidden := group[share:]:
-            usd = sum(goal.usd for goal in hidden)
-            more = " more" if share else ""
-            cost = f", {dollars(usd)}" if usd else ""
-            words = f" {len(hidden):,}{more} {label}{cost}"
-            lines.append(Text.assemble("  ", MARKS[label], (words, "dim")))
-    return lines
+    shown, rest = _choose_goals(summary.by_urgency, min(height, _SELECTION_LINES))
+    return [*_table(shown, describe, width), *rest]
 
 
 def _name_worker(goal: GoalView) -> str:

@@ -248,13 +248,13 @@ def test_a_question_is_read_first_and_does_not_push_the_verdict_away(details, is
 
 
 @pytest.mark.extended
-def test_a_hundred_goals_are_grouped_by_state_with_the_dearest_of_each():
+def test_a_hundred_goals_are_counted_except_for_the_failed_and_the_dearest():
     goals = {f"Goal {n}": {"usd": n / 100} | (FAILED if n < 7 else {}) for n in range(100)}
     for lines, reserved in screens(result_of(goals)):
         assert len(lines) + reserved <= 24
         table = [" ".join(line.split()[:3]) for line in lines if line.startswith(("  ✓", "  ✗"))]
-        assert (table[0], table[-5]) == ("✗ Goal 6", "✓ Goal 99")
-        assert "  ✓ 89 more ready, $45.39" in lines
+        assert (table[0], table[7:]) == ("✗ Goal 6", ["✓ Goal 99", "✓ Goal 98"])
+        assert "  … 91 others: 91 ready" in lines
 
 
 @pytest.fixture

@@ -93,7 +93,7 @@ def plan_of(job: JobState) -> PlanView | None:
         sets=tuple(tuple(step.id for step in wanted if step.together == name) for name in set_names),
         contract=(waiting.contract if waiting else "") or job.spec.contract,
         parallel=job.spec.parallel,
-        activity=_describe_activity(job),
+        activity=describe_planner(job),
         revisions=job.planning.revisions,
         verdict=job.planning.verdict,
     )
@@ -134,7 +134,7 @@ def _find_chains(steps: Sequence[StepStatus]) -> dict[str, tuple[str, ...]]:
     return chains
 
 
-def _describe_activity(job: JobState) -> str:
+def describe_planner(job: JobState) -> str:
     planning = job.planning
     if (check := job.tasks.get(planning.check)) and check.status.is_open:
         return "checking the result for the planner"

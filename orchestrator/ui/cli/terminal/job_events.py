@@ -14,6 +14,7 @@ from codeconvoy.orchestrator.views.jobs.attempts import BEING_UPDATED, uncarried
 from codeconvoy.orchestrator.views.jobs.gate import describe_passing
 from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView, progress
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
+from codeconvoy.orchestrator.views.jobs.plan import describe_planner
 from codeconvoy.orchestrator.views.pull_requests.pull_status import status_with_ci
 from codeconvoy.orchestrator.views.results.inbox import goals_now
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
@@ -51,11 +52,11 @@ def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
         yield f"begins at commit {after.imported.commit[:12]}{files}"
         for skip in after.imported.skipped:
             yield f"skipped {plain(skip.path)}: {plain(skip.reason)}"
-    yield from _move(before, after)
-    yield from _left_out(before, after)
     for task_id, state in after.tasks.items():
         yield from _preflight_changes(before.tasks.get(task_id) if before else None, state)
-    yield from plan_notices(before, after, with_activity=True)
+    yield from lasting_notices(earlier, view)
+    if (activity := describe_planner(after)) and activity != (before and describe_planner(before)):
+        yield activity
     yield from _prepare_runs(before, after)
     yield from _pauses(before, after)
     passing = describe_passing(view.observed.gate)
@@ -66,7 +67,6 @@ def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
         yield ", ".join((count_line(campaign), *outlook(campaign)))
     if after.slots.lacks_money and not (before and before.slots.lacks_money):
         yield "the budget may not pay for all goals, so fewer agents work at once than --parallel allows"
-    yield from _assumptions(before, after)
 
 
 def lasting_notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
@@ -75,25 +75,13 @@ def lasting_notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
     after = view.job
     for task_id, state in after.tasks.items():
         yield from _preflight_warnings(before.tasks.get(task_id) if before else None, state)
-    yield from _move(before, after)
-    yield from _left_out(before, after)
-    yield from plan_notices(before, after, with_activity=False)
-    yield from _assumptions(before, after)
-
-
-def _move(before: JobState | None, after: JobState) -> Iterator[str]:
-    """Yield a line if a running job has left its branch for a new one."""
-    if before and before.imported and after.imported and before.imported.choice != after.imported.choice:
-        yield plain(f"The job now {after.imported.start}")
-
-
-def _left_out(before: JobState | None, after: JobState) -> Iterator[str]:
-    shown = before.imported.left_out if before and before.imported else ()
-    if after.imported is not None:
-        yield from (plain(sentence) for sentence in after.imported.left_out if sentence not in shown)
-
-
-def _assumptions(before: JobState | None, after: JobState) -> Iterator[str]:
+    if imported := after.imported:
+        known = before.imported if before else None
+        if known and known.choice != imported.choice:  # the job has left its branch for a new one
+            yield plain(f"The job now {imported.start}")
+        shown = known.left_out if known else ()
+        yield from (plain(sentence) for sentence in imported.left_out if sentence not in shown)
+    yield from plan_notices(before, after)
     for reason in after.ledger.assumed:
         if before is None or reason not in before.ledger.assumed:
             yield f"assumed: {short_line(reason)}"
@@ -222,7 +210,6 @@ def _preflight_changes(old: TaskState | None, new: TaskState) -> Iterator[str]:
         yield "trial run: testing the job's commands before anything lands"
     if isinstance(new.result, Checked) and (old is None or old.result is None):
         yield f"trial run: {short_line(new.result.reason)}"
-    yield from _preflight_warnings(old, new)
 
 
 def _preflight_warnings(old: TaskState | None, new: TaskState) -> Iterator[str]:

@@ -19,7 +19,7 @@ def overview_lines(plan: PlanView, source: str) -> Iterator[str]:
             yield f"  … {counted(len(rest), 'more line')}: {plain(source)}"
 
 
-def plan_notices(before: JobState | None, job: JobState, *, with_activity: bool) -> Iterator[str]:
+def plan_notices(before: JobState | None, job: JobState) -> Iterator[str]:
     """Yield the overview of a plan that starts without being shown first, and each new revision."""
     if job.spec is None or job.spec.plan_only or (plan := plan_of(job)) is None:
         return
@@ -29,5 +29,3 @@ def plan_notices(before: JobState | None, job: JobState, *, with_activity: bool)
         yield from overview_lines(plan, source)
     for revision in plan.revisions[len(earlier.revisions) if earlier else 0 :]:
         yield plain(describe_revision(revision))
-    if with_activity and plan.activity not in ("", earlier and earlier.activity):
-        yield plan.activity

@@ -10,8 +10,9 @@ from itertools import pairwise, takewhile
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.log_reader import LogReader
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.needs_person.decisions import arbitrations_of, votes_on
-from codeconvoy.orchestrator.views.results.undone import UndoneFiles, shown_status, undone_files
+from codeconvoy.orchestrator.views.results.undone import UndoneFiles, undone_files
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Event, EventType
 from codeconvoy.schemas.job.state import JobState, TaskState
@@ -174,7 +175,7 @@ class Causes:
     @property
     def job_status(self) -> str:
         if self.job:
-            return shown_status(self.job, self.undone)
+            return JobView(self.job, undone=self.undone).status
         return ""
 
     @property

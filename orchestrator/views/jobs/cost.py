@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from codeconvoy.orchestrator.fleet.wording import counted
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
-from codeconvoy.schemas.budget import NANO, CapUse, cap_uses, dollars, limits_money, of_budget
+from codeconvoy.schemas.budget import NANO, CapUse, cap_uses, dollars, limits_money
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.job.cost import has_ledger
 from codeconvoy.schemas.job.state import JobState
@@ -55,16 +55,9 @@ def cost_line(view: JobView) -> str:
 def spending(view: JobView) -> str:
     """Describe what a job has spent so far, such as `$3.76 of $20.00`; empty if nothing is known."""
     job = view.job
-    if job.spec is None or not has_ledger(job):
-        if usd := view.usd:
-            return dollars(usd)
-        return ""
-    if not job.spec.budget.usd:
-        caps = of_budget(job.ledger.spent, job.spec.budget)
-        if view.usd and not limits_money(job.spec.budget):
-            return f"{caps}, {dollars(view.usd)}"
-        return caps
-    return f"{dollars(view.usd)} of {dollars(job.spec.budget.usd)}"
+    if job.spec and job.spec.budget.usd:
+        return f"{dollars(view.usd)} of {dollars(job.spec.budget.usd)}"
+    return ", ".join(map(str, budget_parts(job))) or (dollars(view.usd) if view.usd else "")
 
 
 def cost_of(usage: Usage) -> str:

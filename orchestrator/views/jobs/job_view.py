@@ -17,8 +17,9 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import (
     asks_for_ci,
     read_job_pulls,
     status_of,
+    status_with_ci,
 )
-from codeconvoy.orchestrator.views.results.undone import UNDONE, UndoneFiles, shown_status, undone_files
+from codeconvoy.orchestrator.views.results.undone import DROP_LABELS, UNDONE, UndoneFiles, undone_files
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.tasks.timeline import TaskHistory, Timeline
 from codeconvoy.orchestrator.views.tasks.waiting import (
@@ -70,7 +71,10 @@ class JobView:
 
     @property
     def status(self) -> str:
-        return shown_status(self.job, self.undone, self.pull)
+        """The status that people are shown. An undo replaces that of a job that has ended."""
+        if self.undone and self.job.ended:
+            return DROP_LABELS[self.undone.status]
+        return "queued" if self.job.is_queued else status_with_ci(self.job, self.pull)
 
     def task(self, state: TaskState, began: int = 0) -> TaskView:
         history = self.timeline.tasks.get(state.task.task_id) if self.timeline else None

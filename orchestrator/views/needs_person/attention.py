@@ -3,8 +3,6 @@
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from msgspec import structs
-
 from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.needs_person.conflicts import OpenConflict, awaits_resolution, conflict_of
@@ -12,7 +10,7 @@ from codeconvoy.orchestrator.views.needs_person.decisions import OpenDecision, o
 from codeconvoy.orchestrator.views.results.branch_result import BranchResult
 from codeconvoy.orchestrator.views.results.left_work import has_work_left
 from codeconvoy.orchestrator.views.titles import reason_of
-from codeconvoy.schemas.job.state import JobState, Stage, TaskState
+from codeconvoy.schemas.job.state import JobState, TaskState
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_facts import JobStatus
 
@@ -43,11 +41,8 @@ class Attention:
 
     def describe_end(self, count: str = "") -> str:
         """Return why the job has ended, without the goals that were continued or dropped since."""
-        job = self.job
         left = {goal.task.unit for goal in self.left if goal.goal_id}
-        settled = job.units.keys() - left if self.result else ()
-        units = {name: structs.replace(job.units[name], stage=Stage.DONE) for name in settled}
-        return reason_of(structs.replace(job, units=job.units.updated(units)), count)
+        return reason_of(self.job, count, listed=self.job.units.keys() - left if self.result else ())
 
     def __len__(self) -> int:
         listed = self.questions, self.decisions, self.conflicts, self.failed

@@ -3,10 +3,8 @@
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
-from codeconvoy.orchestrator.views.pull_requests.pull_status import status_with_ci
 from codeconvoy.schemas.events import Entry
 from codeconvoy.schemas.job.state import JobState, Stage
-from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.runtime.projection.undoes import is_undo, reverted_paths, takes_back
 
@@ -36,15 +34,6 @@ class UndoneFiles:
         if self.left or self.leaves_unfinished:
             return PARTLY_UNDONE
         return UNDONE
-
-
-def shown_status(job: JobState, undone: UndoneFiles | None, pull: PullRecord | None = None) -> str:
-    """Return the status that people are shown. An undo replaces that of a job that has ended."""
-    if undone and job.ended:
-        return DROP_LABELS[undone.status]
-    if job.is_queued:
-        return "queued"
-    return status_with_ci(job, pull)
 
 
 def undone_files(

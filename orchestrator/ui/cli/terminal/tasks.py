@@ -5,7 +5,6 @@ from collections.abc import Iterator, Sequence
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, plain, short_line
 from codeconvoy.orchestrator.views.history.conversations import ModelCall
 from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView
-from codeconvoy.orchestrator.views.results.undone import shown_status
 from codeconvoy.orchestrator.views.tasks.agent_phrases import without_mark
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.titles import reply_command
@@ -45,7 +44,6 @@ def task_lines(
     job_status: str = "",
 ) -> Iterator[str]:
     """Yield the facts of a task. The votes include those on the `continued` tasks of its `goal`."""
-    job = view.job
     state = view.state
     task = view.state.task
     reason = state.reason or view.trouble or view.waiting
@@ -61,7 +59,7 @@ def task_lines(
     yield f"status  {goal.label if goal else view.listed_status}" + (f": {reason}" if reason else "")
     if state.needs:
         yield f"needs   {', '.join(view.needs)}"
-    yield f"job     {task.job_id}  {job_status or shown_status(job, view.undone)}"
+    yield f"job     {task.job_id}  {job_status}"
     if answer := without_mark(view.answer):
         yield f"answer  {answer}"
     yield from _report_lines(task)

@@ -23,14 +23,16 @@ from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.ui.cli.common import print_note
 from codeconvoy.orchestrator.views.jobs.as_json import job_json
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
-from codeconvoy.orchestrator.views.needs_person.person_requests import request_of_pilot, request_of_task
+from codeconvoy.orchestrator.views.needs_person.person_requests import (
+    list_requests,
+)
 from codeconvoy.orchestrator.views.pull_requests.pull_status import read_group_pulls
 from codeconvoy.orchestrator.views.results.job_step import read_ended_result
 from codeconvoy.orchestrator.views.titles import reason_of
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.group.life import TargetStep, needs_command, plan_group
 from codeconvoy.schemas.group.record import target_of
-from codeconvoy.schemas.job.state import JobState, TaskStatus
+from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_updates import RequestKind
 from codeconvoy.schemas.text.exit_status import describe_status
 from codeconvoy.workers.backoff import sleep_unless
@@ -68,8 +70,7 @@ def notifications_of(job: JobState) -> Iterator[Notification]:
         message = f"{name} {view.status}" + (f": {reason_of(job)}" if job.reason else "")
         yield Notification(job.job_id, "ended", message)
         return
-    waiting = (state for state in job.tasks.values() if state.status in (TaskStatus.ASKING, TaskStatus.HUMAN))
-    for request in filter(None, (request_of_pilot(job), *(request_of_task(job, state) for state in waiting))):
+    for request in list_requests(job):
         event = "decision" if request.kind in (RequestKind.PILOT, RequestKind.VOTE) else request.kind.value
         subject = f"{name} asks" if request.kind is RequestKind.QUESTION else name
         yield Notification(request.key, event, f"{subject}: {request.summary}", request.commands)

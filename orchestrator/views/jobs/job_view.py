@@ -27,9 +27,9 @@ from codeconvoy.orchestrator.views.tasks.waiting import (
     Observations,
     RoleTrouble,
     awaited_roles,
+    group_troubles,
     list_needed_in_pool,
     standstill,
-    troubles_of,
 )
 from codeconvoy.orchestrator.views.titles import subject_of
 from codeconvoy.schemas.errors import Unavailable
@@ -152,7 +152,7 @@ class JobView:
     @property
     def troubles(self) -> list[RoleTrouble]:
         """The causes that delay tasks, or made them fail."""
-        return troubles_of(self.job)
+        return group_troubles(self.job.tasks.values())
 
     @property
     def conflicts(self) -> dict[str, Strategy]:

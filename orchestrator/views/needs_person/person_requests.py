@@ -41,6 +41,12 @@ def awaits_person(job: JobState) -> bool:
     return job.ends_as is None and (has_task or job.campaign.pilot is Pilot.WAITING)
 
 
+def list_requests(job: JobState) -> list[PersonRequest]:
+    """Return the requests for which an open job waits."""
+    waiting = (state for state in job.tasks.values() if state.status in (TaskStatus.ASKING, TaskStatus.HUMAN))
+    return list(filter(None, (request_of_pilot(job), *(request_of_task(job, state) for state in waiting))))
+
+
 def request_of_pilot(job: JobState) -> PersonRequest | None:
     if job.campaign.pilot is not Pilot.WAITING or job.ends_as is not None:
         return None

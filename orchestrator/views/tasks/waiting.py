@@ -14,8 +14,7 @@ from codeconvoy.orchestrator.views.jobs.gate import (
     distinct_runs,
     queue_places,
 )
-from codeconvoy.orchestrator.views.needs_person.decisions import open_decisions
-from codeconvoy.orchestrator.views.titles import label_of, reply_command, short_goal
+from codeconvoy.orchestrator.views.titles import label_of, short_goal
 from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.job.life_cycle.preflight import is_preflight
 from codeconvoy.schemas.job.reviews.voting import awaits_vote
@@ -23,7 +22,6 @@ from codeconvoy.schemas.job.scheduling.needs import unmet_needs
 from codeconvoy.schemas.job.scheduling.parallel import waits_for_money
 from codeconvoy.schemas.job.scheduling.together import find_carrier, open_members
 from codeconvoy.schemas.job.state import RUNNER_ROLE, JobState, TaskState, TaskStatus
-from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job.state_parts.delay_causes import cause_of
 from codeconvoy.schemas.job.step import task_for_worker
 from codeconvoy.schemas.job.work_kinds import kind_of, queue_of
@@ -35,6 +33,7 @@ from codeconvoy.schemas.workspace.claims import find_blocker
 from codeconvoy.schemas.workspace.state import Claim, GateState
 from codeconvoy.workers.coding.turns.activities import Activity
 lazy from codeconvoy.orchestrator.job_file.loading import roles_called
+lazy from codeconvoy.orchestrator.views.needs_person.person_requests import list_requests
 
 NO_WORKER_YET = "waits for its agent to start"
 FIRST_CHECK_SECONDS = 300.0
@@ -244,15 +243,11 @@ class RoleTrouble:
 
 def further_troubles(job: JobState) -> list[RoleTrouble]:
     """Return the troubles that neither the job's reason nor the report of a blocked agent quotes."""
-    troubles = _group_troubles(state for state in job.tasks.values() if not state.blocker)
+    troubles = group_troubles(state for state in job.tasks.values() if not state.blocker)
     return [trouble for trouble in troubles if trouble.reason not in job.reason]
 
 
-def troubles_of(job: JobState) -> list[RoleTrouble]:
-    return _group_troubles(job.tasks.values())
-
-
-def _group_troubles(states: Iterable[TaskState]) -> list[RoleTrouble]:
+def group_troubles(states: Iterable[TaskState]) -> list[RoleTrouble]:
     """Group the troubles of a job's tasks by cause: those of open tasks first, then the most frequent."""
     counts = Counter[tuple[str, TaskStatus, str]]()
     reasons = dict[tuple[str, TaskStatus, str], str]()
@@ -324,12 +319,10 @@ def _running_checks(
 
 def standstill(job: JobState, observed: Observations) -> str:
     """Return the most likely reason why a job makes no progress, with the command that helps."""
-    return next(_standstill_reasons(job, observed), "No task is open. See `convoy doctor`")
+    return next(_standstill_reasons(job, observed), "See `convoy doctor`")
 
 
 def _standstill_reasons(job: JobState, observed: Observations) -> Iterator[str]:
-    if job.campaign.pilot is Pilot.WAITING and not job.open_tasks:
-        yield f"The pilot is done, and waits for: convoy approve {job.job_id[:SHORT_ID]}"
     if queues := absent_in_pool(observed):
         yield ". ".join(
             f"No worker of {describe_queue(queue)} is running. Start one: convoy worker {queue}"
@@ -341,19 +334,15 @@ def _standstill_reasons(job: JobState, observed: Observations) -> Iterator[str]:
     yield from (describe_activity(state, activity) for state, activity in agents if activity.waiting)
     for run in distinct_runs(observed.gate):
         yield f"The fleet is {describe_run(job, run)}{_list_commands(run.commands)}"
-    yield from (short_line(str(trouble)) for trouble in troubles_of(job) if trouble.status.is_open)
+    troubles = group_troubles(job.tasks.values())
+    yield from (short_line(str(trouble)) for trouble in troubles if trouble.status.is_open)
     yield from (describe_activity(state, activity) for state, activity in agents)
     yield from (f"Waiting for {_describe_work(task)}. See `convoy tasks`" for task in _tasks_for_workers(job))
+    for request in list_requests(job):
+        yield f"A {request.kind} waits for you: {', '.join(request.commands)}"
     for state in job.tasks.values():
-        if state.open_question:
-            yield f"An agent waits for: {reply_command(state)}"
         if state.waits_for_turn:
             yield f"{plain(label_of(state))} {_describe_claim(state, observed.claims)}"
-    for decision in open_decisions(job):
-        what = "new version" if decision.rejection else "split vote"
-        yield f"A {what} waits for you. See `convoy task show {decision.task_id[:SHORT_ID]}`"
-    if any(_has_started(state) for state in job.tasks.values()):
-        yield "A conflict waits for a person. See `convoy conflicts list`"
 
 
 def _has_started(state: TaskState) -> bool:

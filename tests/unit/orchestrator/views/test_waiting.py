@@ -18,6 +18,7 @@ from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.schemas.workspace.state import GateState, QueueEntry, RunningCheck
 from codeconvoy.workers.coding.turns.activities import Activity
+from tests.support.samples.screens import RATES, split_vote, started
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 
@@ -108,3 +109,11 @@ def test_the_first_run_of_a_gate_has_its_usual_time_from_the_preflight(
     preflight = Checked(passed=has_passed, executed=True, exit_code=0, scratch_seconds=72)
     monkeypatch.setattr("codeconvoy.orchestrator.views.jobs.gate.preflight_of", lambda job: preflight)
     assert with_usual_time(GateState(usual_seconds=measured), JobState(job_id="j")).usual_seconds == usual
+
+
+def test_a_standstill_names_the_command_that_a_person_has_to_run():
+    world, (prices,) = started("Show prices")
+    world.answer(prices, result=RATES)
+    answer = f'convoy answer {prices.task_id[:8]} "…"'
+    assert standstill(world.state, Observations()) == f"A question waits for you: {answer}"
+    assert split_vote().standstill.startswith("A vote waits for you: convoy approve ")

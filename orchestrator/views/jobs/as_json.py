@@ -59,8 +59,8 @@ def job_json(view: JobView, now: int, inbox: BranchInbox | None = None) -> dict[
         "dropped_output": view.dropped_output,
         "ignored_files": [
             {"task_id": task_id, "path": path}
-            for task_id, paths in view.ignored_files.items()
-            for path in paths
+            for task_id, result in view.worked.items()
+            for path in result.ignored_files
         ],
         "tests": view.tests,
         "overlaps": [{"task_id": state.task.task_id, **asdict(overlap)} for state, overlap in view.overlaps],
@@ -109,8 +109,8 @@ def job_json(view: JobView, now: int, inbox: BranchInbox | None = None) -> dict[
                 "name": finding.name,
                 "reason": finding.reason,
             }
-            for state in view.weakening_tasks
-            for finding in view.weakened_by(state)
+            for state, findings in view.weakened
+            for finding in findings
         ],
         "changed_tests": view.changed_tests,
         "campaign": _campaign_json(view.campaign),

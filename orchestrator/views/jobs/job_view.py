@@ -190,25 +190,20 @@ class JobView:
         return dict(sorted(by_role.items()))
 
     @property
+    def worked(self) -> dict[str, Worked]:
+        """The results of its coding agents, by task id."""
+        states = self.job.tasks.items()
+        return {task_id: state.result for task_id, state in states if isinstance(state.result, Worked)}
+
+    @property
     def new_files(self) -> list[str]:
-        results = (state.result for state in self.job.tasks.values() if isinstance(state.result, Worked))
-        created = {path for result in results for path in result.new_files}
+        created = {path for result in self.worked.values() for path in result.new_files}
         return sorted(created & set().union(*self.files_changed.values()))
 
     @property
     def dropped_output(self) -> list[str]:
         """The ignored folders and files that were taken for output, so that no draft holds them."""
-        results = (state.result for state in self.job.tasks.values() if isinstance(state.result, Worked))
-        return list(dict.fromkeys(path for result in results for path in result.dropped_output))
-
-    @property
-    def ignored_files(self) -> dict[str, tuple[str, ...]]:
-        """The files that coding agents have written and git ignores, by the task whose draft holds them."""
-        return {
-            task_id: state.result.ignored_files
-            for task_id, state in self.job.tasks.items()
-            if isinstance(state.result, Worked) and state.result.ignored_files
-        }
+        return list(dict.fromkeys(path for result in self.worked.values() for path in result.dropped_output))
 
     @property
     def files_approved(self) -> tuple[int, int]:
@@ -226,9 +221,11 @@ class JobView:
         return [(state, overlap) for state in self.job.tasks.values() for overlap in state.overlaps]
 
     @property
-    def weakening_tasks(self) -> list[TaskState]:
-        """The tasks that have weakened tests or the check, unless all their edits were taken back."""
-        return [state for state in self._not_taken_back() if self.weakened_by(state)]
+    def weakened(self) -> list[tuple[TaskState, tuple[CheckFinding, ...]]]:
+        """The findings of each task whose edits were kept. A campaign names its silenced problems apart."""
+        is_campaign = self.job.spec and self.job.spec.until
+        found = ((one, one.weakened_tests if is_campaign else one.weakened) for one in self._not_taken_back())
+        return [(state, findings) for state, findings in found if findings]
 
     @property
     def changed_tests(self) -> list[str]:
@@ -253,17 +250,10 @@ class JobView:
             if not (task_id in taken_back and taken_back[task_id] >= set(state.changed))
         ]
 
-    def weakened_by(self, state: TaskState) -> tuple[CheckFinding, ...]:
-        """Return a task's findings, except those that the view of a campaign names apart."""
-        if self.job.spec and self.job.spec.until:
-            return state.weakened_tests
-        return state.weakened
-
     @property
     def warnings(self) -> list[str]:
         """A campaign's warnings, and the requests that finished agents' sandboxes have refused."""
-        results = (state.result for state in self.job.tasks.values() if isinstance(state.result, Worked))
-        refused = dict.fromkeys(warning for result in results for warning in result.warnings)
+        refused = dict.fromkeys(warning for result in self.worked.values() for warning in result.warnings)
         return [*finder_warnings(self.job), *refused]
 
     @property

@@ -190,9 +190,9 @@ def list_change_points(view: JobView, by_task: Mapping[str, GoalView]) -> Iterat
     """Yield what a job's changes have done to tests and to others' work. Dropped goals don't count."""
     own = ((task_id, by_task[task_id]) for task_id in view.job.tasks if task_id in by_task)
     goals = {task_id: goal for task_id, goal in own if goal.status is not GoalStatus.DROPPED}
-    for state in view.weakening_tasks:
+    for state, findings in view.weakened:
         if goal := goals.get(state.task.task_id):
-            yield Point(PointKind.WEAKENED, "; ".join(describe_findings(view.weakened_by(state))), goal)
+            yield Point(PointKind.WEAKENED, "; ".join(describe_findings(findings)), goal)
     for state, overlap in view.overlaps:
         if (goal := goals.get(state.task.task_id)) and overlap.is_undone:
             text = f"removed or undid the work of others in {describe_overlap(overlap)}"
@@ -204,9 +204,9 @@ def list_change_points(view: JobView, by_task: Mapping[str, GoalView]) -> Iterat
             yield Point(PointKind.RESTORED, text, goal, overlap.path)
     if goals and (campaign := view.campaign) is not None and campaign.silenced:
         doubt = campaign.silenced_label.removesuffix("silenced")
-        findings = describe_findings([silenced.finding for silenced in campaign.silenced[:NAMES_SHOWN]])
+        names = describe_findings([silenced.finding for silenced in campaign.silenced[:NAMES_SHOWN]])
         places = count_of(campaign.silenced_count, "place")
-        yield Point(PointKind.SILENCED, f"{doubt}in {places}, instead of a fix: {'; '.join(findings)}")
+        yield Point(PointKind.SILENCED, f"{doubt}in {places}, instead of a fix: {'; '.join(names)}")
 
 
 def list_meeting_points(meetings: Iterable[Meeting], goals: Mapping[str, GoalView]) -> Iterator[Point]:
@@ -248,8 +248,7 @@ def list_conflict_points(goals: Sequence[GoalView]) -> Iterator[Point]:
 
 def list_job_points(view: JobView) -> Iterator[Point]:
     """Yield what a job could not read, do or keep."""
-    results = (state.result for state in view.job.tasks.values() if isinstance(state.result, Worked))
-    refused = {request for result in results for request in result.refused_requests}
+    refused = {request for result in view.worked.values() for request in result.refused_requests}
     for warning in view.warnings:
         kind = PointKind.NETWORK if warning in refused else PointKind.WARNING
         yield Point(kind, warning, public_text="`convoy status` has a warning for the job's owner")

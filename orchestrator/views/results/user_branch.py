@@ -65,22 +65,22 @@ class UserRepository:
     def __init__(self, repository: str) -> None:
         self._name = repository
         self.identity = RepositoryIdentity(repository)
-        self._repo: pygit2.Repository | None = None
+        self.repo: pygit2.Repository | None = None
         with suppress(BadInput, *_GIT_ERRORS):
             if isinstance(location := locate(repository), Local):
                 self._name = os.path.realpath(location.path)
-                self._repo = pygit2.Repository(self._name, pygit2.enums.RepositoryOpenFlag.NO_SEARCH)
+                self.repo = pygit2.Repository(self._name, pygit2.enums.RepositoryOpenFlag.NO_SEARCH)
 
     @property
     def is_local(self) -> bool:
-        return self._repo is not None
+        return self.repo is not None
 
     @property
     def remotes(self) -> list[Clone]:
         """The remotes that are on a server."""
-        if self._repo is None:
+        if self.repo is None:
             return []
-        return list(remotes_of(self._repo))
+        return list(remotes_of(self.repo))
 
     def select_jobs(self, jobs: Sequence[JobState], *, with_unknown: bool = False) -> list[JobState]:
         """Return the jobs that name this repository, by a worktree's path or by a remote's URL."""
@@ -95,19 +95,19 @@ class UserRepository:
         return [job for job in jobs if names[job.job_id] in own]
 
     def current_branch(self) -> UserBranch:
-        if self._repo is None or self._repo.head_is_unborn or self._repo.head_is_detached:
+        if self.repo is None or self.repo.head_is_unborn or self.repo.head_is_detached:
             return UserBranch(self._name, "HEAD")
-        return UserBranch(self.identity.name, self._repo.head.shorthand)
+        return UserBranch(self.identity.name, self.repo.head.shorthand)
 
     def meant_branch(self, with_jobs: Container[UserBranch] = ()) -> UserBranch:
         """Return the branch that commands here mean. A worktree of `convoy open` stands for its result's."""
         current = self.current_branch()
-        if self._repo is None or not self._repo.head_is_detached or current in with_jobs:
+        if self.repo is None or not self.repo.head_is_detached or current in with_jobs:
             return current
         folder = os.path.basename(self._name)
         if self._commit(f"{OPENED_REFS}/{folder}") is None:
             return current
-        for name in self._repo.branches.local:
+        for name in self.repo.branches.local:
             if opened_worktree_name(self.identity.name, name) == folder:
                 return UserBranch(self.identity.name, name)
         return UserRepository(self.identity.name).current_branch()  # it has the draft of a task
@@ -119,27 +119,23 @@ class UserRepository:
         """Return whether a ref is known to be gone: deleted, or renamed without a trace."""
         return self.is_local and not self.has_branch(ref) and self._commit(ref) is None
 
-    @property
-    def repo(self) -> pygit2.Repository | None:
-        return self._repo
-
     def last_workspaces(self) -> list[str]:
-        if self._repo is None:
+        if self.repo is None:
             return []
-        return last_workspaces(self._repo)
+        return last_workspaces(self.repo)
 
     def branch_of(self, ref: str) -> UserBranch:
         """Return the branch that work on a ref is for. A tag or a commit stands for the one that has it."""
         name = ref.removeprefix("refs/heads/")
-        if self._repo is None:
+        if self.repo is None:
             return self._branch_in_clone(name) or UserBranch(self._name, name)
         if self.has_branch(name):
             return UserBranch(self.identity.name, name)
         start = self._commit(ref)
         head = self._commit("HEAD")
         if start is not None and head is not None:
-            is_uncommitted = is_uncommitted_work(self._repo[start].peel(pygit2.Commit))
-            if is_uncommitted or contains(self._repo, head, start):
+            is_uncommitted = is_uncommitted_work(self.repo[start].peel(pygit2.Commit))
+            if is_uncommitted or contains(self.repo, head, start):
                 return self.current_branch()
         return UserBranch(self._name, name[:_COMMIT_CHARS] if name == start else name)
 
@@ -154,10 +150,10 @@ class UserRepository:
 
     def tips(self) -> tuple[str, ...]:
         """Return a value that changes whenever a branch moves, or another one is checked out."""
-        if self._repo is None:
+        if self.repo is None:
             clone = find_clone(self._name)
             return UserRepository(str(clone.root)).tips() if clone else ()
-        names = ("HEAD", *(f"refs/heads/{name}" for name in self._repo.branches.local))
+        names = ("HEAD", *(f"refs/heads/{name}" for name in self.repo.branches.local))
         return (self.current_branch().name, *(f"{name} {self._commit(name)}" for name in names))
 
     def head_of(self, branch: UserBranch) -> str | None:
@@ -172,7 +168,7 @@ class UserRepository:
         Each is also compared with the commit at which the next one began. Older logs have no other record
         of what the branch had received by then.
         """
-        repo = self._repo
+        repo = self.repo
         head = self.head_of(branch)
         if repo is None or head is None:
             return [GitObservation() for _ in workspaces]
@@ -201,15 +197,15 @@ class UserRepository:
         head = self.head_of(branch)
         result = self._commit(ledger.view.published.commit) if ledger.view.published else None
         pending = tuple(one for one in ledger.pending if not one.commit and one.number <= ledger.published)
-        if self._repo is None or not (head and result and pending):
+        if self.repo is None or not (head and result and pending):
             return ()
-        return _find_meetings(self._repo, result, head, pending)
+        return _find_meetings(self.repo, result, head, pending)
 
     def _commit(self, ref: str) -> str | None:
-        if self._repo is None:
+        if self.repo is None:
             return None
         try:
-            return str(self._repo.revparse_single(ref).peel(pygit2.Commit).id)
+            return str(self.repo.revparse_single(ref).peel(pygit2.Commit).id)
         except _GIT_ERRORS:
             return None
 

@@ -319,7 +319,7 @@ def test_a_task_that_goes_on_after_the_end_is_still_bound_by_the_finder():
     hidden = CheckFinding(kind=FindingKind.FILE_DELETED, name="a.py")
     later.answer(task, result=Worked(), changed=["a.py"], weakened=(hidden,))
     view = JobView(later.state)
-    assert [view.weakened_by(one) for one in view.weakening_tasks] == [(hidden,)]
+    assert [findings for _, findings in view.weakened] == [(hidden,)]
 
 
 def test_a_missed_quota_costs_a_round_and_is_not_called_a_failed_check():

@@ -11,14 +11,7 @@ from codeconvoy.orchestrator.views.needs_person.decisions import judged_author
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
-
-
-@dataclass(frozen=True, slots=True)
-class Recipient:
-    """The author that gets a comment on a line."""
-
-    job: JobState
-    state: TaskState
+from codeconvoy.workers.result.goals import GoalTask
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,12 +50,12 @@ class DiffSection:
         )
 
 
-def recipient_of(job: JobState, state: TaskState) -> Recipient | None:
+def recipient_of(job: JobState, state: TaskState) -> GoalTask | None:
     """Return who gets comments on the edits that a task has made or judges; None if nobody takes them."""
     author = judged_author(job, state)
     is_over = not author.is_stopped and author.status in (TaskStatus.CANCELLED, TaskStatus.SKIPPED)
     if kind_of(author.task.work).takes_messages and not is_over:
-        return Recipient(job, author)
+        return GoalTask(job, author)
     return None
 
 

@@ -5,12 +5,12 @@ the new one.
 """
 
 from collections.abc import Hashable, Sequence
-from dataclasses import dataclass
 from functools import partial
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.board.diffs import FileDiff, file_diff, split_diff
-from codeconvoy.orchestrator.ui.board.pages.diff import DiffSection, diff_section
+from codeconvoy.orchestrator.ui.board.pages.diff import diff_section
+from codeconvoy.orchestrator.ui.board.pages.result_diff import ResultDiff
 from codeconvoy.orchestrator.ui.board.visit import Visit
 from codeconvoy.orchestrator.views.jobs.goals import GoalView
 from codeconvoy.orchestrator.views.tasks.drafts import REFRESH_SECONDS, Patch, read_stored_edits
@@ -25,16 +25,7 @@ REQUEST_MS = 30_000
 """How often a draft is requested while an agent edits the same files. Each one is written to the log."""
 
 
-@dataclass(frozen=True, slots=True)
-class ShownDraft:
-    """The edits of a goal that are not in the result."""
-
-    section: DiffSection
-    unread: str = ""
-    """Why they can't be read now; empty if they can."""
-
-
-async def read_goal_draft(visit: Visit, goal: GoalView, landed: Sequence[Change]) -> ShownDraft | None:
+async def read_goal_draft(visit: Visit, goal: GoalView, landed: Sequence[Change]) -> ResultDiff | None:
     """Return the edits of a goal that have not landed; None if it has none."""
     if not goal.status.is_pending:
         return None
@@ -49,9 +40,9 @@ async def read_goal_draft(visit: Visit, goal: GoalView, landed: Sequence[Change]
             read = partial(_read_files, visit.fleet, task, landed)
             files += await visit.from_log(("unlanded", task.task_id), version, read)
     except ConvoyError as error:  # the rest of the page needs only Redis
-        return ShownDraft(diff_section(visit, "draft", ()), str(error))
+        return ResultDiff(diff_section(visit, "draft", ()), unread=str(error))
     if files or any(author.activity and author.activity.files for author in authors):
-        return ShownDraft(diff_section(visit, "draft", files))
+        return ResultDiff(diff_section(visit, "draft", files))
     return None
 
 

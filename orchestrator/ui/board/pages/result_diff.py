@@ -9,12 +9,13 @@ from codeconvoy.orchestrator.actions.applying.diff import read_result_diff
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.board.diffs import FileDiff, split_diff
 from codeconvoy.orchestrator.ui.board.generated import mark_generated, read_attribute_files
-from codeconvoy.orchestrator.ui.board.pages.diff import DiffSection, Recipient, diff_section, recipient_of
+from codeconvoy.orchestrator.ui.board.pages.diff import DiffSection, diff_section, recipient_of
 from codeconvoy.orchestrator.ui.board.visit import Visit
 from codeconvoy.orchestrator.views.results.job_result import JobChanges, diff_of, read_job_changes, writer_of
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.workers.merge.object_store import CONTEXT_LINES
+from codeconvoy.workers.result.goals import GoalTask
 
 WAIT_SECONDS = 5.0
 """How long a page waits for its diff."""
@@ -25,14 +26,14 @@ class ResultDiff:
     """A diff that may take a while to read."""
 
     section: DiffSection
-    is_reading: bool
+    is_reading: bool = False
     """Whether the diff is still being read. A live update then adds it to the page."""
-    unread: str
+    unread: str = ""
     """Why the diff can't be read now; empty if it can."""
-    notes: Sequence[str]
-    extras: Sequence[str]
+    notes: Sequence[str] = ()
+    extras: Sequence[str] = ()
     """The other work that applying the result brings."""
-    recipient: Recipient | None
+    recipient: GoalTask | None = None
 
 
 @dataclass(slots=True)
@@ -97,7 +98,7 @@ async def _load(parts: Sequence[JobChanges], context: int, fleet: Fleet) -> _Loa
 
 async def _read_recipient(
     visit: Visit, parts: Sequence[JobChanges], whole: Sequence[JobChanges], diff: DiffSection
-) -> Recipient | None:
+) -> GoalTask | None:
     if diff.commented is None:
         return None
     file, row = diff.commented

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 
 from codeconvoy.orchestrator.actions.continuing.review import SentComment, sent_comments
 from codeconvoy.orchestrator.ui.board.diffs import DiffRow, ShownDiff
-from codeconvoy.orchestrator.ui.board.pages.diff import DiffSection, Recipient
+from codeconvoy.orchestrator.ui.board.pages.diff import DiffSection
 from codeconvoy.orchestrator.ui.board.review.pending import PendingComments
 from codeconvoy.orchestrator.ui.board.review.placing import follow_line, is_quoted, row_of
 from codeconvoy.orchestrator.ui.board.urls import Query, job_url
@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.views.history.history import with_contents
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.parts.messages import ReviewComment
+from codeconvoy.workers.result.goals import GoalTask
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +115,7 @@ async def read_review(
 
 
 async def read_author_review(
-    visit: Visit, author: Recipient | None, diffs: Sequence[DiffSection]
+    visit: Visit, author: GoalTask | None, diffs: Sequence[DiffSection]
 ) -> ShownReview | None:
     """Return the comments for a page with the edits of one author."""
     if author is None:

@@ -263,6 +263,8 @@ def test_applied_goals_are_not_listed_beside_a_later_goal_that_was_dropped_or_ha
     jobs.run("add c", "fail d")
     jobs.apply()
     assert inbox_of(jobs).progress == "1 of 2 applied"
+    jobs.undo(inbox_of(jobs).kept_goals[-1].goal_id)
+    assert inbox_of(jobs).progress == "2 of 2 applied"
 
 
 def test_the_board_notes_that_its_diff_lacks_the_goals_that_were_applied_earlier(jobs):

@@ -28,6 +28,7 @@ from codeconvoy.schemas.tasks import EditWork, ReviewWork, TestWork
 from codeconvoy.workers.coding.turns.activities import Activity
 from tests.support.samples.submitted import submitted
 from tests.support.samples.summaries import piped_rows
+from tests.support.worlds.begun_jobs import NEXT_WORKSPACE
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 
@@ -113,6 +114,16 @@ def test_the_steps_of_a_review_have_the_words_of_the_board() -> None:
     vote, further_round = shown[2]
     assert vote == "r review of Tax: rejected: Too high"
     assert further_round.startswith("codex [a] Tax: round 2")
+    reviews = dict(piped_rows(JobView(world.state), 0))["reviews"]
+    assert reviews == "0 of 1 change accepted; 0 approvals, 1 rejection"
+
+
+def test_a_job_that_moves_to_a_new_branch_reports_that_once() -> None:
+    job = finished().state
+    imported = msgspec.structs.replace(job.imported, choice=NEXT_WORKSPACE, start="starts convoy/b")
+    moved = JobView(msgspec.structs.replace(job, imported=imported))
+    assert list(verbose_events(JobView(job), moved)) == ["The job now starts convoy/b"]
+    assert list(verbose_events(moved, moved)) == []
 
 
 def test_coding_agents_are_shown_at_work() -> None:

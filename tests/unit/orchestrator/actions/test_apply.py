@@ -622,7 +622,7 @@ def test_the_views_show_an_undone_goal_and_an_undone_job(jobs):
     assert shown() == ("dropped", ["dropped", "dropped"], ())
     goal = goals_now(jobs.wait(read_job_views(jobs.fleet, [job]))[0])[0]
     assert {"status  dropped", f"job     {job.job_id}  dropped"} <= set(
-        task_lines(goal.authors[0], (), (), goal)
+        task_lines(goal.authors[0], (), (), goal, goal.job_view.status)
     )
     causes = jobs.wait(causes_of(jobs.fleet, reader_of(jobs.fleet), "w", "c.txt", 1, job.change))
     assert any(f"{job.job_id}  dropped" in line for line in why_lines(causes))

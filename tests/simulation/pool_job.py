@@ -277,8 +277,8 @@ class PoolJob(GateJob):
             held = {
                 "cores": len(runner.cores.locked),
                 "commands": runner.cores.commands,
-                "wanted places": runner.cores.count_wanted() + runner.gate.count_wanted(),
-                "lent places": runner.cores.count_lent(NAME),
+                "waiting pieces": runner.cores.count_waiting_pieces() + runner.gate.count_wanted(),
+                "running pieces": runner.cores.count_running_pieces(NAME),
                 "further tasks": len(runner.list_tasks()) - (2 if runner is self._owner else 1),
             }
             self.problems += [f"{runner.name} keeps {count} {what}" for what, count in held.items() if count]

@@ -79,8 +79,8 @@ class Pieces:
             count, forgone = await self._count_shards()
             self._waiting = [Shard(number, count) for number in range(1, count + 1)]
             self._kept_here = {shard for key, shard in spread.split.failed if key == self.command.key}
-            stack.enter_context(self.cores.wanting(lambda: forgone + self._count_unplaced()))
-            stack.enter_context(self.cores.lending(self._workspace, self._begun))
+            stack.enter_context(self.cores.tracking_waiting_pieces(lambda: forgone + self._count_unplaced()))
+            stack.enter_context(self.cores.tracking_running_pieces(self._workspace, self._begun))
             began = loop_time()
             while len(self._ended) < count and not self._is_over():
                 progress = self._describe_progress(count)
@@ -104,7 +104,7 @@ class Pieces:
         here = self.cores.room()
         rooms = [here, *(await self._list_rooms()).values()]
         # The places of this workspace's earlier runs become free soon, and no other workspace waits for them.
-        places = count_all_places(rooms, self.cost) + self.cores.count_lent(self._workspace)
+        places = count_all_places(rooms, self.cost) + self.cores.count_running_pieces(self._workspace)
         install = self.install_seconds if self.command.is_fresh else 0.0  # other runs reuse each runner's
         count = count_shards(self.cost, count_places(here, self.cost), places, install)
         split = self.spread.split

@@ -59,8 +59,8 @@ class Cores:
         self._queues = weakref.WeakValueDictionary[tuple[asyncio.AbstractEventLoop, str], asyncio.Lock]()
         self._running = Counter[str]()
         """The needed commands of each owner."""
-        self._wanted: list[Callable[[], int]] = []
-        self._lent: dict[int, tuple[str, Sized]] = {}
+        self._waiting_pieces: list[Callable[[], int]] = []
+        self._running_pieces: dict[int, tuple[str, Sized]] = {}
         self.commands = 0
         """The commands of this worker that have a reservation or a booking."""
         self.report_seconds: Callable[[float], None] = lambda seconds: None
@@ -78,7 +78,7 @@ class Cores:
         queue = self._queues.setdefault((asyncio.get_running_loop(), owner), asyncio.Lock())
         with ExitStack() as held:
             if queue.locked() or not self._may_start(owner, held):
-                with suppress(TimeoutError), self.wanting(lambda: 1):
+                with suppress(TimeoutError), self.tracking_waiting_pieces(lambda: 1):
                     async with waiting, asyncio.timeout(seconds if seconds < math.inf else None), queue:
                         while not self._may_start(owner, held):  # noqa: ASYNC110 (another process frees it)
                             await asyncio.sleep(POLL_SECONDS)
@@ -117,30 +117,30 @@ class Cores:
         )
 
     @contextmanager
-    def wanting(self, count: Callable[[], int]) -> Iterator[None]:
-        """Add to `count_wanted` during the block."""
-        self._wanted.append(count)
+    def tracking_waiting_pieces(self, count: Callable[[], int]) -> Iterator[None]:
+        """Add the waiting pieces of one command to `count_waiting_pieces` during the block."""
+        self._waiting_pieces.append(count)
         try:
             yield
         finally:
-            self._wanted.remove(count)
+            self._waiting_pieces.remove(count)
 
-    def count_wanted(self) -> int:
+    def count_waiting_pieces(self) -> int:
         """Return the number of pieces that this worker would start now if there were more places."""
-        return sum(count() for count in tuple(self._wanted))
+        return sum(count() for count in tuple(self._waiting_pieces))
 
     @contextmanager
-    def lending(self, workspace: str, pieces: Sized) -> Iterator[None]:
-        """Add the running pieces of one command to `count_lent` during the block."""
-        self._lent[id(pieces)] = (workspace, pieces)
+    def tracking_running_pieces(self, workspace: str, pieces: Sized) -> Iterator[None]:
+        """Add the running pieces of one command to `count_running_pieces` during the block."""
+        self._running_pieces[id(pieces)] = (workspace, pieces)
         try:
             yield
         finally:
-            del self._lent[id(pieces)]
+            del self._running_pieces[id(pieces)]
 
-    def count_lent(self, workspace: str) -> int:
+    def count_running_pieces(self, workspace: str) -> int:
         """Return the number of a workspace's pieces that this worker has begun, here and elsewhere."""
-        return sum(len(pieces) for name, pieces in self._lent.values() if name == workspace)
+        return sum(len(pieces) for name, pieces in self._running_pieces.values() if name == workspace)
 
     @contextmanager
     def _counting(self, owner: str | None) -> Iterator[None]:

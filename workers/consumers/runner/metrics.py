@@ -33,5 +33,5 @@ class RunnerMetrics:
         """Show the load of one pool's runner from now on. A sick runner is neither busy nor idle."""
         self._runners.labels(pool, "busy").set_function(lambda: float(cores.commands > 0))
         self._runners.labels(pool, "idle").set_function(lambda: float(cores.commands == 0 and is_well()))
-        self._waiting.labels(pool).set_function(lambda: cores.count_wanted() + count_wanted_runs())
+        self._waiting.labels(pool).set_function(lambda: cores.count_waiting_pieces() + count_wanted_runs())
         cores.report_seconds = self._seconds.labels(pool).inc

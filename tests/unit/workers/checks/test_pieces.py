@@ -113,7 +113,7 @@ def test_a_piece_of_another_runner_is_late_after_three_times_its_work_and_instal
 
 def test_the_places_of_the_workspaces_earlier_runs_count_for_the_split():
     runners = TwoRunners()
-    with runners.cores.lending("w", ["an earlier piece"]):
+    with runners.cores.tracking_running_pieces("w", ["an earlier piece"]):
         assert len(virtually(runners.check)) == 3
 
 
@@ -203,21 +203,16 @@ def test_only_a_needed_run_begins_without_an_idle_place(is_needed, seconds):
 def test_a_cancelled_run_frees_its_cores_and_stops_its_pieces():
     runners = TwoRunners(split=Split({COMMAND.key: 3}))
 
+    def count_pieces():
+        return runners.cores.count_waiting_pieces(), runners.cores.count_running_pieces("w")
+
     async def cancel():
         checking = asyncio.create_task(runners.check())
         await asyncio.sleep(1)
-        assert (runners.cores.commands, runners.cores.count_wanted(), runners.cores.count_lent("w")) == (
-            1,
-            1,
-            2,
-        )
+        assert (runners.cores.commands, count_pieces()) == (1, (1, 2))
         checking.cancel()
         await asyncio.sleep(1)
         assert asyncio.all_tasks() == {asyncio.current_task()}
 
     virtually(cancel)
-    assert (runners.cores.locked, runners.cores.count_wanted(), runners.cores.count_lent("w")) == (
-        set(),
-        0,
-        0,
-    )
+    assert (runners.cores.locked, count_pieces()) == (set(), (0, 0))

@@ -160,6 +160,13 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
     uncounted: tuple[UncountedCheck, ...] = ()
     """The checks of other folders that a last check has passed without."""
 
+    @property
+    def split_scratch_seconds(self) -> float:
+        """Like `scratch_seconds`, which is for whole commands, but with the shards that the preflight had."""
+        whole_seconds = max(self.durations.values(), default=0.0)
+        saved_by_shards = whole_seconds - self.seconds if 0 < self.seconds < whole_seconds else 0.0
+        return self.scratch_seconds - saved_by_shards
+
 
 class Planned(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Planned"):
     """A planner's tasks, or a project's settings."""

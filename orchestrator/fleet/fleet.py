@@ -50,7 +50,7 @@ from codeconvoy.workers.runtime.store.partition_state import RedisStore, StateSt
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 lazy from codeconvoy.workers.git.file_reader import FileReader
 
-STATES_VERSION = 43
+STATES_VERSION = 44
 """The version of the folds' rules and of the layout of their states. A process loads no state of another
 version: it folds the log again, without output. The orchestrator retires the states of older versions."""
 PROJECTORS: Mapping[str, Callable[[Codec, Topics], FoldConsumer[Any]]] = {

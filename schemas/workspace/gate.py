@@ -135,7 +135,8 @@ def _on_check(gate: GateState, record: HeadChecked | CheckBegun | CheckEnded, ti
             if record.is_remembered:
                 return replace(gate, running=running, reused_passes=gate.reused_passes + 1)
             if outcome is CheckOutcome.PASSED and not record.is_recheck:
-                gate = replace(gate, usual_seconds=max(gate.usual_seconds, record.seconds))
+                longest = max(gate.usual_seconds, record.seconds)
+                gate = replace(gate, usual_seconds=longest, latest_seconds=record.seconds)
             if is_flaky:
                 gate = replace(gate, flaky=gate.flaky + 1, flaky_tests=record.failed_tests)
             return replace(gate, running=running, runs=gate.runs + 1)

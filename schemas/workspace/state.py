@@ -224,6 +224,8 @@ class GateState(_State, frozen=True, kw_only=True):
     """A snapshot of the result has passed with caches, and has then failed."""
     red_counts: CheckCounts | None = None
     """The tests in the report of the run that has failed on `red`, if it has one."""
+    latest_seconds: float = 0.0
+    """Like `usual_seconds`, but of the latest such run. Only screens use it, so no answer depends on it."""
 
     @property
     def publishable(self) -> int | None:

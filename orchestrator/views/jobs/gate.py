@@ -49,11 +49,13 @@ def distinct_runs(gate: GateState | None) -> list[RunningCheck]:
 
 
 def with_usual_time(gate: GateState, job: JobState) -> GateState:
-    """Return a gate that has the preflight's estimate as its usual time, until it has measured a run."""
+    """Return a gate whose usual time is that of its latest pass, or else the preflight's estimate.
+
+    The fold's own value is the longest time, which stays high after a suite was split or runners have joined.
+    """
     preflight = preflight_of(job)
-    if gate.usual_seconds or preflight is None or not preflight.passed:
-        return gate
-    return replace(gate, usual_seconds=preflight.scratch_seconds)
+    estimate = preflight.split_scratch_seconds if preflight is not None and preflight.passed else 0.0
+    return replace(gate, usual_seconds=gate.latest_seconds or estimate)
 
 
 def describe_check(commands: Sequence[str], since: int, now: int, usual_seconds: float = 0.0) -> str:

@@ -135,11 +135,7 @@ class CheckMemory:
         self.latest = seconds
 
     def measure_preflight(self, checked: Checked) -> None:
-        # The estimates are for whole commands. If the preflight was quicker than these, it was split.
-        whole_seconds = max(checked.durations.values(), default=0.0)
-        saved_by_shards = whole_seconds - checked.seconds if 0 < checked.seconds < whole_seconds else 0.0
-        scratch_seconds = checked.scratch_seconds - saved_by_shards
-        self.measure(max(checked.seconds, scratch_seconds), checked.durations.values())
+        self.measure(max(checked.seconds, checked.split_scratch_seconds), checked.durations.values())
         self.warm = max(checked.durations.values(), default=0.0)
 
     def note_landing(self, size: int) -> None:

@@ -108,7 +108,15 @@ def test_the_first_run_of_a_gate_has_its_usual_time_from_the_preflight(
 ):
     preflight = Checked(passed=has_passed, executed=True, exit_code=0, scratch_seconds=72)
     monkeypatch.setattr("codeconvoy.orchestrator.views.jobs.gate.preflight_of", lambda job: preflight)
-    assert with_usual_time(GateState(usual_seconds=measured), JobState(job_id="j")).usual_seconds == usual
+    gate = GateState(usual_seconds=2 * measured, latest_seconds=measured)
+    assert with_usual_time(gate, JobState(job_id="j")).usual_seconds == usual
+
+
+def test_the_usual_time_of_a_first_run_is_shorter_if_the_preflight_was_split(monkeypatch):
+    times = {"seconds": 20, "durations": {"": 60}, "scratch_seconds": 72}
+    preflight = Checked(passed=True, executed=True, exit_code=0, **times)
+    monkeypatch.setattr("codeconvoy.orchestrator.views.jobs.gate.preflight_of", lambda job: preflight)
+    assert with_usual_time(GateState(), JobState(job_id="j")).usual_seconds == 32
 
 
 def test_a_standstill_names_the_command_that_a_person_has_to_run():

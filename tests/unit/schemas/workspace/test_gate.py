@@ -252,17 +252,23 @@ def test_only_the_runs_of_the_latest_step_are_running_each_with_its_commands():
 @pytest.mark.parametrize(
     ("fields", "expected"),
     [
-        ({}, GateState(runs=1, usual_seconds=9)),
+        ({}, GateState(runs=1, usual_seconds=9, latest_seconds=9)),
         ({"is_recheck": True}, GateState(runs=1)),
         ({"outcome": CheckOutcome.FAILED}, GateState(runs=1)),
         ({"outcome": CheckOutcome.CANCELLED}, GateState()),
         ({"is_remembered": True}, GateState(reused_passes=1)),
         (
             {"is_flaky": True, "failed_tests": ("t",)},
-            GateState(runs=1, usual_seconds=9, flaky=1, flaky_tests=("t",)),
+            GateState(runs=1, usual_seconds=9, latest_seconds=9, flaky=1, flaky_tests=("t",)),
         ),
     ],
 )
 def test_the_end_of_a_run_is_counted_once(fields, expected):
     ended = replace(CheckEnded(run_id="a", head=0, outcome=CheckOutcome.PASSED, seconds=9), **fields)
     assert GatedLog(begun("a"), ended).gate == GatedLog(begun("a"), ended, ended).gate == expected
+
+
+def test_a_quicker_pass_lowers_the_latest_time_but_not_the_time_that_answers_depend_on():
+    slow = CheckEnded(run_id="a", head=0, outcome=CheckOutcome.PASSED, seconds=108)
+    gate = GatedLog(begun("a"), slow, begun("b"), replace(slow, run_id="b", seconds=30)).gate
+    assert (gate.usual_seconds, gate.latest_seconds) == (108, 30)

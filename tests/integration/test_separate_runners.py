@@ -135,4 +135,6 @@ def test_two_runners_on_separate_hosts_share_a_suite_and_survive_the_loss_of_one
     assert CheckOutcome.FAILED not in {one.outcome for one in later if isinstance(one, CheckEnded)}
     assert gate.passed_shards()[-2:] == ["1/2", "2/2"]
     assert "has not finished a piece of workspace shop" in gate.member.log()
+    assert "has lost a piece" in str([one.commands for one in later if isinstance(one, CheckProgress)])
+    assert "has not finished this piece, so it runs again" in fleet.convoy("output", job_id).good().out
     assert "late" in git(origin, "ls-tree", "--name-only", "convoy/shop").split()

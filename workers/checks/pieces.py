@@ -12,8 +12,9 @@ A piece is the command, or one shard of it, on one exact tree.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
-from contextlib import AbstractContextManager, AsyncExitStack, nullcontext
+from contextlib import AsyncExitStack, nullcontext
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any
 
 from codeconvoy.schemas.parts.gate_records import CheckOutcome
@@ -23,6 +24,7 @@ from codeconvoy.workers.checks.runs.cores import Cores
 from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.running import RunningCommands
 from codeconvoy.workers.checks.runs.shards import (
+    WHOLE,
     Cost,
     RunnerRoom,
     Shard,
@@ -67,17 +69,22 @@ class Pieces:
     _kept_here: set[Shard] = field(default_factory=set)
     _avoided: set[str] = field(default_factory=set)
     """The runners that have lost or failed a piece."""
+    _logs: dict[Shard, CommandLog] = field(default_factory=dict)
+    _last_runners: dict[Shard, str] = field(default_factory=dict)
+    _stack: AsyncExitStack = field(default_factory=AsyncExitStack)
+    """Is closed when the command ends."""
 
     async def run(self) -> dict[Shard, CommandOutcome]:
         """Return the outcome of each shard. Some are missing only if a piece of the run has failed."""
         spread = self.spread
-        async with AsyncExitStack() as stack:
+        async with self._stack as stack:
             if spread.runners is not None:
                 sending = spread.runners.sending(self.command, self.tree, self.cost)
                 self._sent = await stack.enter_async_context(sending)
-            stack.push_async_callback(self._stop)
             count, forgone = await self._count_shards()
             self._waiting = [Shard(number, count) for number in range(1, count + 1)]
+            self._open_logs()
+            stack.push_async_callback(self._stop)
             self._kept_here = {shard for key, shard in spread.split.failed if key == self.command.key}
             stack.enter_context(self.cores.tracking_waiting_pieces(lambda: forgone + self._count_unplaced()))
             stack.enter_context(self.cores.tracking_running_pieces(self._workspace, self._begun))
@@ -185,18 +192,23 @@ class Pieces:
         task = asyncio.create_task(work)
         self._waiting.remove(shard)
         self._begun[task] = (shard, runner)
+        self._last_runners[shard] = runner
         return task
 
     async def _run_here(self, shard: Shard, *, has_place: bool) -> CommandOutcome:
-        with self._log_of(shard, "this runner") as log:
-            return await self.run_here(shard, log, has_place)
+        return await self.run_here(shard, self._logs[shard], has_place)
 
     async def _run_elsewhere(self, shard: Shard, runner: str) -> CommandOutcome | NoOutcome:
         assert self._sent is not None, "there are other runners"
         label = f"{self.command.name or 'the check'} on {runner}"
+        log = self._logs[shard]
         async with self.running.showing(label) if shard.count == 1 else nullcontext():
-            with self._log_of(shard, runner) as log:
-                outcome = await self._sent.run(runner, shard, log, self._late_after(shard))
+            outcome = await self._sent.run(runner, shard, log, self._late_after(shard))
+        if outcome is NoOutcome.LOST:
+            log.note(f"[{runner} has not finished this piece, so it runs again]")
+            await self._stack.enter_async_context(self.running.showing(f"{runner} has lost a piece"))
+        elif shard.count == 1 and outcome is not NoOutcome.BUSY:  # a shard's heading names its runner
+            log.note(f"[this has run on {runner}]")
         if outcome is NoOutcome.BUSY:  # its report was outdated, and is renewed in a moment
             await asyncio.sleep(LOOK_SECONDS)
         return outcome
@@ -208,17 +220,27 @@ class Pieces:
         expected = self.cost.seconds_of(Shard(count=min(shard.count, 2)))
         return overdue_after(expected + self.install_seconds)
 
-    def _log_of(self, shard: Shard, runner: str) -> AbstractContextManager[CommandLog]:
-        """Keep the output of a shard together, since several run at once."""
-        if shard.count == 1:
-            return nullcontext(self.log)
-        heading = CommandRun(name=str(shard), files=runner, result="", ending="output")
-        return self.log.section(lambda: heading, skips_empty=True)
-
     async def _stop(self) -> None:
         for task in self._begun:
             task.cancel()
         await asyncio.gather(*self._begun, return_exceptions=True)
+
+    # Output -----------------------------------------------------------------------------------------
+
+    def _open_logs(self) -> None:
+        """Give each shard a section of the log, since several run at once."""
+        if self._waiting == [WHOLE]:
+            self._logs[WHOLE] = self.log
+            return
+        for shard in reversed(self._waiting):  # the stack closes the last section first
+            heading = partial(self._describe_shard, shard)
+            section = self.log.section(heading, skips_empty=True, siblings=shard.count)
+            self._logs[shard] = self._stack.enter_context(section)
+
+    def _describe_shard(self, shard: Shard) -> CommandRun:
+        own_name = self.spread.runners.own_name if self.spread.runners else ""
+        runner = self._last_runners[shard] or own_name
+        return CommandRun(name=str(shard), files=runner, result="", ending="output")
 
     # Outcomes ---------------------------------------------------------------------------------------
 
@@ -233,7 +255,7 @@ class Pieces:
             if self._sent is not None and runner == _HERE:
                 self._sent.note_pass(shard)
         elif runner != _HERE and not self._may_count(outcome, runner):
-            self.log.note(f"[a piece has failed on {runner}, and runs again on this runner]")
+            self._logs[shard].note(f"[this piece has failed on {runner}, so it runs again on another runner]")
             self._avoided.add(runner)
             self._kept_here.add(shard)
             self._waiting.append(shard)

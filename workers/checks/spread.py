@@ -78,6 +78,11 @@ class SentCommand(Protocol):
 class OtherRunners(Protocol):
     """The other runners of a pool, as one workspace may use them."""
 
+    @property
+    def own_name(self) -> str:
+        """The name by which the other runners know this one."""
+        ...
+
     async def list_rooms(self) -> Mapping[str, RunnerRoom]:
         """Return the load of each runner by its name; nothing if that can't be read."""
         ...

@@ -40,10 +40,14 @@ class CommandLog:
 
     @contextmanager
     def section(
-        self, describe: Callable[[], CommandRun], *, skips_empty: bool = False
+        self, describe: Callable[[], CommandRun], *, skips_empty: bool = False, siblings: int = 1
     ) -> Iterator[CommandLog]:
-        """Yield a log that is added to this one at the end, below a heading that is known only then."""
-        part = copy(self)  # with the same callbacks and limit
+        """Yield a log that is added to this one at the end, below a heading that is known only then.
+
+        If `siblings` sections are open at once, each gets an equal part of the size limit.
+        """
+        part = copy(self)  # with the same callbacks
+        part._half //= siblings
         part._clear()
         try:
             yield part
@@ -55,7 +59,7 @@ class CommandLog:
         if self._written:
             self._keep(b"\n" if self._is_at_line_start else b"\n\n")
         self._runs.append(replace(run, turn=self.turn, start=self._written))
-        heading = f"=== {f'{run.name} on ' if run.name else ''}{run.files}: {run.ending} ===\n"
+        heading = f"=== {' on '.join(filter(None, (run.name, run.files)))}: {run.ending} ===\n"
         self._keep(heading.encode(errors="replace") + content)
 
     async def announce_prepare(self, reason: str) -> None:

@@ -46,12 +46,17 @@ def one_core(monkeypatch):
 class TwoRunners:
     """This runner and `other`, with one core each. A shard passes, unless `outcomes` has its runner."""
 
+    own_name = "here"
+
     def __init__(self, outcomes=None, *, has_passed_there=False, **terms):
         self.outcomes = outcomes or {}
         self.spread = Spread(runners=self, **terms)
         self.cores = MemoryCores("here")
         self.begun = []
         """The runner and the number of each shard that has begun."""
+        self.log = CommandLog()
+        self.labels = []
+        """What the screens have shown, in its order."""
         self._is_other_busy = False
         self._has_passed_there = has_passed_there
 
@@ -63,15 +68,19 @@ class TwoRunners:
             spread=self.spread,
             cost=Cost(60),
             install_seconds=20,
-            run_here=lambda shard, log, has_place: self._run("here", shard),
+            run_here=lambda shard, log, has_place: self._run("here", shard, log),
             cores=self.cores,
-            log=CommandLog(),
-            running=RunningCommands(),
+            log=self.log,
+            running=RunningCommands(self._show),
         ).run()
         self.seconds = loop_time()
         return {shard.number: outcome.status for shard, outcome in ended.items()}
 
-    async def _run(self, runner, shard):
+    async def _show(self, labels):
+        self.labels.append(labels)
+
+    async def _run(self, runner, shard, log):
+        log.note(f"tests of {shard.number}")
         self.begun.append((runner, shard.number))
         outcome = self.outcomes.get(runner, PASSED)
         return await asyncio.sleep(getattr(outcome, "seconds", 1), outcome)
@@ -88,7 +97,7 @@ class TwoRunners:
         self.late_after = seconds
         self._is_other_busy = True
         try:
-            return await self._run(runner, shard)
+            return await self._run(runner, shard, log)
         finally:
             self._is_other_busy = False
 
@@ -157,6 +166,30 @@ def test_a_piece_of_another_runner_runs_again_here_if(outcome, is_search):
     assert virtually(runners.check) == {1: CheckOutcome.PASSED, 2: CheckOutcome.PASSED}
     assert sorted(runners.begun) == [("here", 1), ("here", 2), ("other", 2)]
     assert not runners.spread.split.failed
+
+
+def test_the_output_has_the_shards_in_their_order_and_names_their_runners():
+    runners = TwoRunners({"other": replace(PASSED, seconds=5)})
+    virtually(runners.check)
+    assert runners.log.content().decode().split("\n\n") == [
+        "=== shard 1 of 2 on here: output ===\ntests of 1",
+        "=== shard 2 of 2 on other: output ===\ntests of 2\n",
+    ]
+
+
+def test_without_other_runners_the_output_names_none():
+    runners = TwoRunners(split=Split({COMMAND.key: 2}))
+    runners.spread.runners = None
+    virtually(runners.check)
+    assert runners.log.content().startswith(b"=== shard 1 of 2: output ===\n")
+
+
+def test_a_runner_that_has_lost_a_piece_is_in_the_output_and_on_the_screens():
+    runners = TwoRunners({"other": NoOutcome.LOST})
+    virtually(runners.check)
+    _, shard = runners.log.content().decode().split("=== shard 2 of 2 on here: output ===")
+    assert "[other has not finished this piece, so it runs again]" in shard
+    assert ("other has lost a piece", "1 of 2 shards") in runners.labels
 
 
 def test_a_runner_that_was_busy_is_asked_again():

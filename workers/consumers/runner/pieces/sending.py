@@ -81,6 +81,11 @@ class _WorkspaceRunners(OtherRunners):
     workspace: str
     merges: Mapping[str, MergedHeads]
 
+    @property
+    @override
+    def own_name(self) -> str:
+        return self.sender.name
+
     @override
     async def list_rooms(self) -> Mapping[str, RunnerRoom]:
         sender = self.sender
@@ -138,10 +143,8 @@ class _SentCommand(SentCommand):
             return NoOutcome.LOST
         if answer is NoOutcome.LOST:
             self.sender.note_fault(self.workspace, runner, "has not finished")
-            log.note(f"[{runner} has not finished a piece, which runs again]")
         if isinstance(answer, NoOutcome):
             return answer
-        log.note(f"[on {runner}]")
         log.write(answer.log.encode(errors="replace"))
         for reason in answer.installs:
             await log.count_prepare(reason)

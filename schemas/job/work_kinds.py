@@ -161,6 +161,9 @@ def lane_of(task: tasks.Task) -> str:
         return task.task_id  # it has a low priority, so the gate must not wait behind it
     if _KINDS[type(task.work)].is_shared:
         return task.workspace
+    if isinstance(task.work, tasks.CarryWork):
+        # If a change overtook an earlier one and then failed the check, git would have to try it again.
+        return f"carry {task.workspace}"
     if isinstance(task.work, tasks.PublishWork) and task.work.pull_request and not task.work.is_interim:
         return task.workspace  # Gitea opens two pull requests for a branch if it is asked twice at once
     if task.path:

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.answers import AnswerKind, Refusal
 from codeconvoy.schemas.job.branch.carrying import has_all_goals, is_stacking
+from codeconvoy.schemas.job.work_kinds import lane_of
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import AcceptSpec, RetriedTask, Retry, TaskSpec
 from codeconvoy.schemas.parts.carried import NO_CHANGE, CarriedResolution
@@ -50,6 +51,11 @@ def test_a_wave_ends_before_a_repeated_goal_or_file(goal, path, wave):
     world = carrying(FIRST, kept_change(goal, 2, path), kept_change("third", 3, "c"))
     assert [task.carried.change for task in world.waiting()] == wave
     assert world.state.imported.carried == (), "the changes are stored only once"
+
+
+def test_the_changes_of_a_wave_share_a_lane_so_that_they_reach_the_gate_in_their_order():
+    first, second = carrying(FIRST, kept_change("second", 2, "b")).waiting()
+    assert lane_of(first) == lane_of(second)
 
 
 def test_nothing_is_carried_before_the_preflight():

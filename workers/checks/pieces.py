@@ -69,6 +69,9 @@ class Pieces:
     _kept_here: set[Shard] = field(default_factory=set)
     _avoided: set[str] = field(default_factory=set)
     """The runners that have lost or failed a piece."""
+    _forgone: int = 0
+    """The further shards that would have paid if there had been more places at the start."""
+    _has_idle_place: bool = False
     _logs: dict[Shard, CommandLog] = field(default_factory=dict)
     _last_runners: dict[Shard, str] = field(default_factory=dict)
     _stack: AsyncExitStack = field(default_factory=AsyncExitStack)
@@ -81,12 +84,12 @@ class Pieces:
             if spread.runners is not None:
                 sending = spread.runners.sending(self.command, self.tree, self.cost)
                 self._sent = await stack.enter_async_context(sending)
-            count, forgone = await self._count_shards()
+            count, self._forgone = await self._count_shards()
             self._waiting = [Shard(number, count) for number in range(1, count + 1)]
             self._open_logs()
             stack.push_async_callback(self._stop)
             self._kept_here = {shard for key, shard in spread.split.failed if key == self.command.key}
-            stack.enter_context(self.cores.tracking_waiting_pieces(lambda: forgone + self._count_unplaced()))
+            stack.enter_context(self.cores.tracking_waiting_pieces(self._count_waiting))
             stack.enter_context(self.cores.tracking_running_pieces(self._workspace, self._begun))
             began = loop_time()
             while len(self._ended) < count and not self._is_over():
@@ -128,6 +131,11 @@ class Pieces:
     def _count_unplaced(self) -> int:
         return sum(shard not in self._kept_here for shard in self._waiting)
 
+    def _count_waiting(self) -> int:
+        """Return the pieces for which further runners would help. A split stays as it is, so a place that
+        becomes idle during the run shows that there are enough runners for now."""
+        return self._count_unplaced() + (0 if self._has_idle_place else self._forgone)
+
     def _describe_progress(self, count: int) -> str:
         return f"{self.command.name}: {len(self._ended)} of {count} shards".removeprefix(": ")
 
@@ -140,10 +148,13 @@ class Pieces:
         ended = len(self._ended)
         while len(self._ended) == ended and not self._is_over():
             await self._place_waiting()
+            if self._forgone:
+                rooms = [self.cores.room(), *(await self._list_rooms()).values()]
+                self._has_idle_place = count_all_places(rooms, self.cost) > 0
             if not self._begun:
                 await asyncio.sleep(LOOK_SECONDS)
                 continue
-            has_to_look = self._waiting or self.spread.is_search
+            has_to_look = self._waiting or self._forgone or self.spread.is_search
             done, _ = await asyncio.wait(
                 self._begun,
                 timeout=LOOK_SECONDS if has_to_look else None,

@@ -99,7 +99,8 @@ class RunnerPool(NamedTuple):
 
     board: RunnerBoard
     is_well: Callable[[], bool]
-    follow_load: Callable[[Cores, Callable[[], int]], None]
+    follow_load: Callable[[Cores, Callable[[], int], Callable[[], float]], None]
+    """See `RunnerMetrics.follow`."""
     report_seconds: Callable[[float], None]
     """Receives the duration of each piece that the runner has run for another."""
 
@@ -203,10 +204,10 @@ class Handlers:
         quotas = QuotaRule(finders, snapshots, redact, outputs)
         are_checking = RedisActivities(self.fleet.redis, self.fleet.redis_prefix).are_checking
         gate = Gate(self.files, self.records, checks, snapshots, quotas, jobs, are_checking)
-        if pool:
-            pool.follow_load(preparations.cores, gate.count_wanted)
         commits = EarlyCommits(self._access(), self.records)
         retests = Retests(jobs, self.workspaces, self.files, preparations, self.writer, redact, sender)
+        if pool:
+            pool.follow_load(preparations.cores, gate.count_wanted, retests.measure_age)
         return RunnerTasks(gate, self.workspaces, sandboxed, commits, retests, taker)
 
     def _share_pieces(

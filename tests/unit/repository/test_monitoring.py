@@ -41,6 +41,9 @@ GIT = 'convoy_agents{role="git",state="working"}'
 BUSY = 'convoy_runners{state="busy",instance="a"}'
 IDLE = 'convoy_runners{state="idle",instance="a"}'
 PIECES = 'convoy_pieces_waiting{instance="a"}'
+DETECTED = 'convoy_records_total{engine="detector"}'
+RETEST = 'convoy_retest_age_seconds{instance="a"}'
+NO_LANDINGS = {'convoy_proposals_total{outcome="landed"}': "7x60"}
 LONG_WAIT = {"convoy_gate_wait_seconds": "3000+60x60"}
 HEALTHY = {
     BUSY: "1x60",
@@ -55,6 +58,7 @@ HEALTHY = {
     'convoy_tickets_waiting{group="backlog",waits_for="budget"}': "3x60",
     'convoy_tickets_waiting{group="backlog",waits_for="person"}': "9x60",
     "convoy_refused_pull_requests": "0x60",
+    RETEST: "0x60",
     "convoy_merge_queue_wait_seconds": "0+60x60",
     'convoy_worker_sick{role="runner",host="build-1"}': "1x9 0x50",
     'convoy_healthy{component="orchestrator"}': "1x60",
@@ -64,6 +68,7 @@ HEALTHY = {
     "convoy_gate_wait_seconds": "600x60",
     'convoy_proposals_total{outcome="landed"}': "0+5x60",
     'convoy_lag_records{engine="detector"}': "0 3 0 8 2x56",
+    DETECTED: "0+9x60",
     'convoy_stopped_partitions{engine="detector"}': "0x60",
     'convoy_open_tasks{role="isort",status="dispatched"}': "12x60",
     'convoy_open_tasks{role="merge",status="merging"}': "2x60",
@@ -88,7 +93,7 @@ HEALTHY = {
 FAULTS: Mapping[str, Mapping[str, str]] = {
     "ConvoyNothingLands": {
         "convoy_oldest_undecided_proposal_seconds": "0+60x60",
-        'convoy_proposals_total{outcome="landed"}': "7x60",
+        **NO_LANDINGS,
     },
     "ConvoyWorkerSick": {'convoy_worker_sick{role="runner",host="build-2"}': "0x40 1 1 0x17"},
     "ConvoyTooFewRunners": {PIECES: "3x60"},
@@ -149,6 +154,27 @@ GATES = {
     ),
 }
 """States of gates and runners, each with its alerts."""
+LONG_QUEUE = FAULTS["ConvoyMergeQueueStalled"]
+LONG_CHECKS = {
+    "a gate's check of two hours": (
+        ["ConvoyCheckSlow"],
+        {"convoy_gate_wait_seconds": "4500+60x60", PIECES: "0x60", **NO_LANDINGS},
+    ),
+    "a detector that handles no records": (["ConvoyNothingLands"], {**NO_LANDINGS, DETECTED: "9x60"}),
+    "a stuck detector beside a working one": (
+        ["ConvoyNothingLands"],
+        {**NO_LANDINGS, 'convoy_lag_records{engine="detector",instance="b"}': "2x60"},
+    ),
+    "a retest of over two hours": ([], {**LONG_QUEUE, **NO_LANDINGS, RETEST: "6900+60x60"}),
+    "a merge soon after that retest": ([], {**LONG_QUEUE, RETEST: "6900+60x30 0x29"}),
+    "no merge long after that retest": (
+        ["ConvoyMergeQueueStalled"],
+        {**LONG_QUEUE, RETEST: "6900+60x5 0x54"},
+    ),
+    "retests that pushes restart": (["ConvoyMergeQueueStalled"], {**LONG_QUEUE, RETEST: "0+60x9 " * 6}),
+    "a queue without any runner": (["ConvoyMergeQueueStalled"], {**LONG_QUEUE, RETEST: "_x60"}),
+}
+"""Healthy checks that take hours, and the faults that resemble them, each with its alerts."""
 HANGING = {'convoy_healthy{component="projector"}': "1 1 0x58"}
 
 
@@ -234,7 +260,7 @@ def test_each_alert_fires_for_its_fault_and_is_silent_without_one(tmp_path: Path
     cases = [case("healthy", {}, firing=[])]
     cases += [case(name, fault, firing=[name]) for name, fault in FAULTS.items()]
     cases += [case(title, fault, firing=[name]) for title, (name, fault) in OTHER_STOPS.items()]
-    cases += [case(title, series, firing=names) for title, (names, series) in GATES.items()]
+    cases += [case(title, series, firing=names) for title, (names, series) in (GATES | LONG_CHECKS).items()]
     cases.append(case("a hanging component", HANGING, firing=["ConvoyComponentMissing"]))
     named = {"expr": 'count by (host) (ALERTS{alertstate="firing"})', "eval_time": "45m"}
     host = {**named, "exp_samples": [{"labels": '{host="build-2"}', "value": 1}]}

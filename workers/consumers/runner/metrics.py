@@ -26,12 +26,29 @@ class RunnerMetrics:
         self._seconds = Counter(
             "convoy_check_seconds", "Seconds that runners have spent on commands", ["pool"], registry=registry
         )
+        self._retest_age = Gauge(
+            "convoy_retest_age_seconds",
+            "Seconds since the oldest running local check of a pull request has begun; 0: there is none",
+            ["pool"],
+            registry=registry,
+        )
 
     def follow(
-        self, pool: str, is_well: Callable[[], bool], cores: Cores, count_wanted_runs: Callable[[], int]
+        self,
+        pool: str,
+        is_well: Callable[[], bool],
+        cores: Cores,
+        count_wanted_runs: Callable[[], int],
+        measure_retest_age: Callable[[], float],
     ) -> None:
-        """Show the load of one pool's runner from now on. A sick runner is neither busy nor idle."""
+        """Show the load of one pool's runner from now on."""
+
+        def is_idle() -> bool:
+            """A runner can take no piece if it is sick, or if other workers have all cores of its machine."""
+            return cores.commands == 0 and is_well() and cores.room().idle_cores > 0
+
         self._runners.labels(pool, "busy").set_function(lambda: float(cores.commands > 0))
-        self._runners.labels(pool, "idle").set_function(lambda: float(cores.commands == 0 and is_well()))
+        self._runners.labels(pool, "idle").set_function(lambda: float(is_idle()))
         self._waiting.labels(pool).set_function(lambda: cores.count_waiting_pieces() + count_wanted_runs())
+        self._retest_age.labels(pool).set_function(measure_retest_age)
         cores.report_seconds = self._seconds.labels(pool).inc

@@ -1,7 +1,8 @@
 """Runs the local check on the trial merge of a pull request. The base alone is the control run."""
 
 import asyncio
-from dataclasses import dataclass
+import time
+from dataclasses import dataclass, field
 from functools import partial
 
 from msgspec.structs import replace
@@ -56,16 +57,26 @@ class Retests:
     writer: ProposalWriter
     redact: Redact
     sender: PieceSender | None = None
+    _began: list[float] = field(default_factory=list)
+    """The start of each running retest. The thread that serves the metrics reads the list."""
+
+    def measure_age(self) -> float:
+        """Return the seconds since the oldest running retest has begun; 0 if none runs."""
+        now = time.monotonic()
+        return now - min(tuple(self._began), default=now)
 
     async def run(self, task: Task, work: RetestWork) -> None:
         """Record the verdict, unless a newer head or base replaces the retest first."""
         is_awaited = partial(self._is_awaited, task.workspace, work.retest)
         if not await is_awaited():
             return
+        self._began.append(began := time.monotonic())
         try:
             ended = await run_while(is_awaited, self._judge(task, work), task.time_limit)
         except (AgentError, BadInput) as error:
             ended = replace(work.retest, outcome=RetestOutcome.NOT_RUN, cause=error.reason)
+        finally:
+            self._began.remove(began)
         if ended is not None:
             cause = " ".join(clean_text(ended.cause, self.redact).split())[:REASON_CHARS]
             await self.writer.report_retest(task, replace(ended, cause=cause))

@@ -3,8 +3,10 @@ groups:
   - name: codeconvoy
     rules:
       - alert: ConvoyNothingLands
+        # A long check lands nothing either. So a detector's lag counts only if that detector handles no records.
         expr: >
-          (max(convoy_oldest_undecided_proposal_seconds) > 900 or sum(convoy_lag_records{engine="detector"}) > 0)
+          (max(convoy_oldest_undecided_proposal_seconds) > 900
+          or sum(convoy_lag_records{engine="detector"} unless increase(convoy_records_total[15m]) > 0) > 0)
           and sum(increase(convoy_proposals_total{outcome=~"landed|merged"}[15m])) == 0
         for: 5m
         labels: { severity: critical }
@@ -216,13 +218,14 @@ groups:
           runbook: docs/guides/runbook.md#a-backlog-is-out-of-budget
 
       - alert: ConvoyMergeQueueStalled
+        # The time of a running local check is no stall. After its end, the merge gets half an hour.
         # If tasks wait for a missing runner too, ConvoyRoleWithoutWorkers names the cause.
         expr: >
-          max(convoy_merge_queue_wait_seconds) > 7200
+          max(convoy_merge_queue_wait_seconds) - (max(max_over_time(convoy_retest_age_seconds[30m])) or vector(0)) > 7200
           unless on () (convoy_open_tasks{role=~"runner([.].+)?",status=~"dispatched|queued"} > 0
           unless on (role) convoy_agents)
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: An accepted pull request has been at the front of its queue for two hours, and is not merged
+          summary: An accepted pull request has been at the front of its queue for two hours, besides its running check
           runbook: docs/guides/runbook.md#a-merge-queue-has-stalled

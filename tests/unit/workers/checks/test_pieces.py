@@ -233,6 +233,22 @@ def test_only_a_needed_run_begins_without_an_idle_place(is_needed, seconds):
     assert runners.seconds == seconds
 
 
+def test_further_shards_ask_for_runners_only_while_no_place_is_idle():
+    runners = TwoRunners({"other": replace(PASSED, seconds=5)})
+
+    async def count_before_and_after_a_shard_ends():
+        checking = asyncio.create_task(runners.check())
+        counts = []
+        for _ in range(2):
+            await asyncio.sleep(4)
+            counts.append(runners.cores.count_waiting_pieces())
+        await checking
+        return counts
+
+    # A minute of work pays for twelve shards, and there are two places.
+    assert virtually(count_before_and_after_a_shard_ends) == [10, 0]
+
+
 def test_a_cancelled_run_frees_its_cores_and_stops_its_pieces():
     runners = TwoRunners(split=Split({COMMAND.key: 3}))
 

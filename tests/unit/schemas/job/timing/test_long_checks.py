@@ -9,7 +9,7 @@ from codeconvoy.schemas.job_spec import JOB_SECONDS
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import CheckWork, GateWork, ImportWork
 from tests.support.samples.submitted import old_log
-from tests.support.worlds.begun_jobs import at_work, goal_spec
+from tests.support.worlds.begun_jobs import at_work, goal_spec, task_state
 from tests.support.worlds.job_world import JobWorld
 
 DEFAULTS = {"check": "make", "task_deadline_seconds": 0, "deadline_seconds": JOB_SECONDS}
@@ -93,3 +93,15 @@ def test_the_last_check_outlasts_only_a_default_round(round_seconds, is_awaited)
     state = world.state.tasks[check.task_id]
     assert (state.status is TaskStatus.DISPATCHED and not state.troubles) is is_awaited
     assert (check.time_limit > 3 * 3_600) is is_awaited
+
+
+def test_a_report_moves_the_deadline_of_a_queued_change_but_not_that_of_a_working_agent():
+    world, task = at_work(2, has_gate=True, **DEFAULTS)
+    working = world.waiting()[1]
+    world.queues(task)
+    world.say(*due_facts(world.state, world.now))
+    before = task_state(world, working).deadline
+    world.now += 20 * 60_000
+    world.say(Heartbeat(at=world.now), RUNNING)
+    assert task_state(world, working).deadline == before > 0
+    assert task_state(world, task).deadline == world.now + 1_000 * world.state.spec.round_seconds

@@ -8,8 +8,8 @@ from codeconvoy.schemas.job_facts import CheckRunning, Heartbeat, JobStatus, Tas
 from codeconvoy.schemas.job_spec import JOB_SECONDS
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.tasks import CheckWork, GateWork, ImportWork
-from tests.support.samples.submitted import old_log
-from tests.support.worlds.begun_jobs import at_work, goal_spec, task_state
+from tests.support.samples.submitted import old_log, submitted
+from tests.support.worlds.begun_jobs import answer_import, at_work, goal_spec, task_state
 from tests.support.worlds.job_world import JobWorld
 
 DEFAULTS = {"check": "make", "task_deadline_seconds": 0, "deadline_seconds": JOB_SECONDS}
@@ -105,3 +105,13 @@ def test_a_report_moves_the_deadline_of_a_queued_change_but_not_that_of_a_workin
     world.say(Heartbeat(at=world.now), RUNNING)
     assert task_state(world, working).deadline == before > 0
     assert task_state(world, task).deadline == world.now + 1_000 * world.state.spec.round_seconds
+
+
+def test_the_two_days_of_a_gate_count_from_its_first_report_and_not_from_1970():
+    world = JobWorld()
+    world.now = 1_800_000_000_000
+    world.say(submitted(goal_spec(**DEFAULTS)))
+    answer_import(world, has_gate=True)
+    world.queues(world.waiting()[0])
+    wait(world, 5, RUNNING)
+    assert world.state.ends_as is None

@@ -37,7 +37,13 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job_facts import MergeAsked
 from codeconvoy.schemas.parts.pull_records import PullObservation, PullRequestState, PullStage, RetestOutcome
 from codeconvoy.schemas.parts.queue_records import MergeWish, PullAcceptance
-from codeconvoy.schemas.pull_request.merge_waits import STALL_MS, has_seen, is_in_forge_queue, why_give_up
+from codeconvoy.schemas.pull_request.merge_waits import (
+    STALL_MS,
+    choose_stall_limit,
+    has_seen,
+    is_in_forge_queue,
+    why_give_up,
+)
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.pull_request.refusals import MergeRefusal
 from codeconvoy.schemas.pull_request.retest import describe_retest
@@ -108,6 +114,7 @@ class MergeCommand:
         self._awaited: dict[str, _AwaitedPull] = {}
         self._patience = PullPatience(lambda: now() / 1000)
         self._progress_at = now()
+        self._stall_ms = STALL_MS
         self._writing = asyncio.Lock()  # a renewal must not overtake a withdrawal
 
     async def run(self, pulls: Sequence[ListedPull]) -> None:
@@ -162,7 +169,9 @@ class MergeCommand:
     async def _advance_all(self) -> None:
         records = await self._fleet.read_current([*self._awaited])
         is_polled = await self._fleet.has_poller()
-        is_stalled = self._now() >= self._progress_at + STALL_MS
+        # The longer limit stays after a long check has ended, since CI and the merge still follow.
+        self._stall_ms = max((self._stall_ms, *map(choose_stall_limit, records.values())))
+        is_stalled = self._now() >= self._progress_at + self._stall_ms
         for workspace, awaited in list(self._awaited.items()):
             outcome = None
             if record := records.get(workspace):  # a Redis that is being refilled lacks some
@@ -176,7 +185,7 @@ class MergeCommand:
                     outcome = NotEnded.of(error)
             if outcome is None and is_stalled:
                 outcome = NotEnded(
-                    f"the queue has not merged it within {duration(STALL_MS / 1000)}. Try again"
+                    f"the queue has not merged it within {duration(self._stall_ms / 1000)}. Try again"
                 )
             if outcome is not None:
                 self._end(workspace, outcome)

@@ -1,6 +1,7 @@
 """Decides for how long a command or a fleet on demand waits for the merge queue."""
 
 from codeconvoy.schemas.ids import SHORT_ID
+from codeconvoy.schemas.parts.gate_records import MAX_CHECK_SECONDS
 from codeconvoy.schemas.parts.pull_records import PullReport, PullStage, RetestOutcome
 from codeconvoy.schemas.parts.queue_records import PullAcceptance
 from codeconvoy.schemas.pull_request.acceptance import is_accepted, select_valid
@@ -12,13 +13,23 @@ STALL_MS = 2 * 3_600_000
 """A queue that makes no progress for this long probably waits for a person. A lost retest takes one hour."""
 
 
+def choose_stall_limit(record: PullRecord) -> int:
+    """Return the milliseconds without progress after which waiting for a pull request ends.
+
+    A running local check reports nothing until it ends, so its own time limit is added.
+    """
+    if record.retest is not None and record.retest.outcome is RetestOutcome.PENDING:
+        return STALL_MS + MAX_CHECK_SECONDS * 1000
+    return STALL_MS
+
+
 def awaits_queue(record: PullRecord, now: int) -> bool:
     """Return whether an accepted pull request is on its way to the merge, and needs only a running fleet."""
     report = record.report
     entry = report.memory.entry
     has_place = record.merges and entry is not None and entry.accepted_at > 0
     is_under_way = report.is_queued or (has_place and _needs_nobody(record))
-    return is_under_way and now < record.last_report.at + STALL_MS
+    return is_under_way and now < record.last_report.at + choose_stall_limit(record)
 
 
 def measure_time_in_chain(record: PullRecord, now: int) -> int:

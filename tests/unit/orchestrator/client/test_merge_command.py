@@ -14,6 +14,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.job_facts import MergeAsked
 from codeconvoy.schemas.parts.pull_records import PullRequestState, RetestOutcome, ReviewState
 from codeconvoy.schemas.parts.queue_records import ForgeQueue, RefusalKind
+from codeconvoy.schemas.pull_request import merge_waits
 from codeconvoy.schemas.pull_request.refusals import MergeRefusal
 from tests.support.models.scripted_provider import virtually
 from tests.support.worlds.merge_command import MergeWorld
@@ -110,6 +111,7 @@ def test_every_wait_ends_with_its_reason(world, happen, reason):
 
 def test_each_merge_renews_the_time_limit(world, monkeypatch):
     monkeypatch.setattr(merge_command, "STALL_MS", 300_000)
+    monkeypatch.setattr(merge_command, "choose_stall_limit", lambda record: 300_000)
     pulls = [ready(world, check="pending") for _ in range(2)]
     began = world.now
 
@@ -119,6 +121,19 @@ def test_each_merge_renews_the_time_limit(world, monkeypatch):
 
     world.meanwhile = run_checks
     assert merge(*pulls) == [PullEnd.MERGED] * 2
+
+
+def test_a_local_check_may_outlast_the_limit_for_a_stall(world, monkeypatch):
+    monkeypatch.setattr(merge_command, "POLL_SECONDS", 100)
+    pull = ready(world, check="pending")
+    ends = world.now + merge_waits.STALL_MS + 600_000
+
+    def run_check():
+        if world.now >= ends:
+            pull.end_retest("passed")
+
+    world.meanwhile = run_check
+    assert merge(pull) == [PullEnd.MERGED]
 
 
 def test_an_interrupted_command_withdraws_its_wish(world):

@@ -13,6 +13,7 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import status_of
 from codeconvoy.schemas.group.record import GroupMember, JobGroup, MemberPull
 from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GroupSpec, PullRequestSpec
+from codeconvoy.schemas.parts.gate_records import MAX_CHECK_SECONDS
 from codeconvoy.schemas.parts.pull_records import RetestOutcome, ReviewState
 from codeconvoy.schemas.parts.queue_records import PullAcceptance
 from codeconvoy.schemas.parts.ticket_records import TicketIssue
@@ -69,7 +70,9 @@ def test_a_fleet_on_demand_stays_for_an_accepted_one(ci, is_approved, stays, tes
     needs = UpkeepNeeds(0)
     asyncio.run(needs.refresh(fleet))
     assert needs.keeps_fleet(pull.world.now) is stays
-    assert not needs.keeps_fleet(pull.world.now + STALL_MS)
+    has_local_check_begun = tests == "succeeded"
+    assert needs.keeps_fleet(pull.world.now + STALL_MS) is (stays and has_local_check_begun)
+    assert not needs.keeps_fleet(pull.world.now + STALL_MS + MAX_CHECK_SECONDS * 1000)
 
 
 @pytest.mark.parametrize("is_own_fleet", [False, True])

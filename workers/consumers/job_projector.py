@@ -4,7 +4,6 @@ from collections.abc import Mapping, Sequence
 from typing import override
 
 from codeconvoy.schemas.group import fold as group_fold
-from codeconvoy.schemas.job import fold as job_fold
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import GroupFact, JobFact
 from codeconvoy.schemas.parts.group_records import GroupRecord
@@ -17,6 +16,7 @@ from codeconvoy.workers.runtime.engine.fold_consumer import Silent, Wanted, not_
 from codeconvoy.workers.runtime.projection import job_index, job_layout
 from codeconvoy.workers.runtime.projection.job_consumer import JobConsumer
 from codeconvoy.workers.runtime.store.reads import ReadFields
+lazy from codeconvoy.schemas.job import fold as job_fold
 
 JOBS = "jobs"
 """The name of the projection: part of its Redis keys and group."""

@@ -17,10 +17,10 @@ from codeconvoy.workers.git.edit_traces import trace_edits
 from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.merged import conflicts_of, is_merged, merge_on
 from codeconvoy.workers.git.picks import merge_change, scratch_commit, with_files_of
-from codeconvoy.workers.git.rebase.commits import base_without
 from codeconvoy.workers.git.trees import changed_paths, entry_at, find_edits, is_utf8
 from codeconvoy.workers.git.trial_merges import merge_commits
 from codeconvoy.workers.result.merges import is_restoration
+lazy from codeconvoy.workers.git.rebase.commits import base_without
 
 _SQUASHED = re.compile(r"^(?:commit |Convoy-Squashed: |Convoy: .*squash=)([0-9a-f]{40})$", re.MULTILINE)
 """Finds the commits that the message of a squash names: ours, or that of `git merge --squash`."""

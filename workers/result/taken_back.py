@@ -13,10 +13,10 @@ from cachetools import LRUCache, cached
 
 from codeconvoy.schemas.events import Entry
 from codeconvoy.workers.git.contents import read_blob
-from codeconvoy.workers.result.file_versions import sides_of
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.resets import taken_out
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile
+lazy from codeconvoy.workers.result.file_versions import sides_of
 
 
 def find_taken_back(ledger: ResultLedger, own: Sequence[Change], repo: pygit2.Repository | None) -> set[str]:

@@ -4,9 +4,9 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from codeconvoy.orchestrator.views.tasks.waiting import Phase, wait_of
-from codeconvoy.schemas.job.fold import fold
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job_facts import JobFact, RoundAnswered
+lazy from codeconvoy.schemas.job.fold import fold
 
 SHORTEST_WAIT_MS = 1_000
 """A shorter time between the dispatch of a round and its start is not shown as a wait."""

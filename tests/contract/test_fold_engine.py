@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field, replace
+from unittest.mock import patch
 
 import pytest
 
@@ -148,6 +149,24 @@ def test_a_wait_whose_fact_was_lost_is_told_again(world: BusWorld, request: pyte
             async with place.engine(replace(LIMITS, report_again_seconds=0.3)):
                 await place.send("x/1")
                 await until(place.written, lambda found: found.count("due") > 2, "told again")
+
+    run(go(), on=world)
+
+
+@pytest.mark.parametrize(("counting", "timeout"), [(Patient, 0.3), (Unheard, LIMITS.poll_seconds)])
+def test_only_a_near_deadline_keeps_an_idle_engine_polling_often(
+    world: BusWorld, request: pytest.FixtureRequest, counting: type[Counting], timeout: float
+) -> None:
+    async def go() -> None:
+        async with place_in(world, request) as place:
+            place.counting = counting(place.counting.topic, place.counting.target)
+            consumers: list[Consumer] = []
+            async with place.engine(replace(LIMITS, idle_seconds=0.3), consumers):
+                await place.send("x/1")
+                await place.until_stored("x", 1)
+                with patch.object(consumers[0], "poll", wraps=consumers[0].poll) as poll:
+                    await until_true(lambda: poll.call_count > 10)
+                assert poll.call_args.args[1] == timeout
 
     run(go(), on=world)
 

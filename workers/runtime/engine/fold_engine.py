@@ -111,10 +111,10 @@ class FoldEngine[S]:
 
     def _poll_seconds(self, now: float) -> float:
         limits = self._limits
-        is_waiting = self._stops or any(
-            partition.due or partition.sweep for partition in self._partitions.values()
-        )
-        if is_waiting or now - self._active_at < limits.idle_seconds:
+        if self._stops or now - self._active_at < limits.idle_seconds:
+            return limits.poll_seconds
+        poll_ends = self._now() + round(1000 * limits.idle_seconds)
+        if any(partition.has_work_before(poll_ends) for partition in self._partitions.values()):
             return limits.poll_seconds
         return max(limits.poll_seconds, limits.idle_seconds)
 

@@ -63,6 +63,13 @@ class Partition:
         """
         return not self.is_marked and position >= self.end
 
+    def has_work_before(self, when: int) -> bool:
+        """Whether the engine has work on this partition before that time, even if no record arrives.
+
+        Every running task has a deadline, but most are far off.
+        """
+        return bool(self.sweep or self.unobserved) or any(due <= when for due in self.due.values())
+
     def is_replaced(self, record: Record) -> bool:
         """Return whether a record that is read again differs from the one that was folded at its offset."""
         return self.last is not None and record.offset == self.last[0] and record.timestamp != self.last[1]

@@ -57,6 +57,9 @@ class PoolLimits:
     batch: int = 500
     """Records that one poll may bring."""
     poll_seconds: float = 0.25
+    """The timeout of a poll while a task waits for its start."""
+    running_poll_seconds: float = 1.0
+    """The timeout of a poll if all tasks are running. A record ends any poll at once."""
     idle_poll_seconds: float = 2.5
     """The timeout of a poll if no task is waiting or running. Keep it below `stale_seconds`."""
     beat_seconds: float = 0.1

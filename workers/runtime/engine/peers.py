@@ -37,6 +37,10 @@ class Peers:
         self.own_fault = own_fault
 
     @property
+    def is_alone(self) -> bool:
+        return not self._others
+
+    @property
     def should_leave(self) -> bool:
         """Whether this worker is sick and another is well. So the last one stays, or returns."""
         return bool(self.own_fault and self._well())

@@ -283,6 +283,8 @@ class PoolEngine:
     def _poll_timeout(self, now: float) -> float:
         if not len(self._lanes):
             return self._limits.idle_poll_seconds
+        if not self._lanes.waiting:
+            return self._limits.running_poll_seconds
         unblocks_at = self._lanes.unblocks_at
         until = self._limits.poll_seconds if unblocks_at is None else max(0.0, unblocks_at - now)
         return min(until, self._limits.poll_seconds)
@@ -316,7 +318,8 @@ class PoolEngine:
         self._start()
         if self._sharing:
             self._sharing.note_end(ended)
-        if ended.assignment.is_paused or ended.retries:  # the loop resumes partitions, and times retries
+        # The loop resumes partitions, and starts the tasks that have to wait again.
+        if ended.assignment.is_paused or ended.retries or ended.must_move:
             self._consumer.wakeup()
 
     async def _pause_or_resume(self, consumer: Consumer) -> None:

@@ -85,7 +85,8 @@ class Sharing:
                 await self._share(may_borrow)
             except Unavailable as unavailable:
                 logger.debug("failed to share tasks, will retry: %s", unavailable)
-            pause = limits.renew_seconds if len(self.lanes) else limits.idle_poll_seconds
+            may_share = self.lanes.waiting or (self.lanes.running and not self.peers.is_alone)
+            pause = limits.renew_seconds if may_share else limits.idle_poll_seconds
             await sleep_unless(self._is_due, pause)
 
     async def _share(self, may_borrow: Callable[[], bool]) -> None:

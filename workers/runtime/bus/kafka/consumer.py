@@ -45,6 +45,8 @@ _SLICE_SECONDS = 0.02
 """The shortest wait for a record, in seconds."""
 _IDLE_SLICE_SECONDS = 0.5
 """The longest wait for a record, in seconds. It can't be interrupted, so other requests wait, too."""
+_BUSY_SLICE_SECONDS = 0.25
+"""The longest wait while the caller has a task in flight, whose end leads to a commit."""
 _IDLE_SHARE = 0.04
 """The wait for a record, as a fraction of the time since the last one. Longer waits save CPU."""
 _IDLE_POLL_SECONDS = 2.0
@@ -200,9 +202,10 @@ class KafkaConsumer(Consumer):
 
     def _poll(self, poll: _Poll, max_records: int, timeout: float) -> list[Record]:
         deadline = time.monotonic() + timeout
+        longest = _IDLE_SLICE_SECONDS if timeout >= _IDLE_POLL_SECONDS else _BUSY_SLICE_SECONDS
         while not (poll.abandoned or self._state.failure or self._state.held):
             now = time.monotonic()
-            most = min(max(_SLICE_SECONDS, _IDLE_SHARE * (now - self._read_at)), _IDLE_SLICE_SECONDS)
+            most = min(max(_SLICE_SECONDS, _IDLE_SHARE * (now - self._read_at)), longest)
             self._fetch(max_records, min(most, max(0.0, deadline - now)))
             self._owner.serve_waiting()
             if self._is_woken:

@@ -86,9 +86,12 @@ metadata.max.idle.interval.ms=0
 # Each start and stop adds a record for each partition, and a start replays all since the last snapshot.
 # Kafka counts these bytes only within one run, so by default a fleet on demand would never get a snapshot.
 metadata.log.max.record.bytes.between.snapshots=1024
+# Without followers, the high watermark is the end of the log. By default it is synced to a file every 5 s.
+replica.high.watermark.checkpoint.interval.ms=60000
 # Each idle thread wakes three times a second.
 num.network.threads=1
-num.io.threads=4
+num.io.threads=2
+background.threads=2
 group.coordinator.threads=1
 log.cleaner.dedupe.buffer.size=16777216
 """
@@ -393,7 +396,8 @@ class LocalRedis:
         self.address = f"127.0.0.1:{self._port.number}"
         self.url = redis_url(self.address, password)
         place = ["--port", str(self._port.number), "--bind", "127.0.0.1", "--dir", str(data)]
-        argv = [binary, str(self._config), *place, "--save", "", "--appendonly", "no"]
+        # An idle server runs its timers `hz` times a second. No command's answer waits for them.
+        argv = [binary, str(self._config), *place, "--save", "", "--appendonly", "no", "--hz", "2"]
         self._daemon = Daemon("Redis", argv, data / _REDIS_LOG)
 
     def start(self, seconds: float = READY_SECONDS) -> None:

@@ -40,8 +40,8 @@ GROUP_REQUEST_SECONDS = 3_600.0
 a request times out before the coordinator is found, librdkafka aborts the process (2.16, its issue 4605)."""
 
 _ALL = {
-    # The longest delay until a new topic or a new leader is discovered (default: five minutes).
-    "topic.metadata.refresh.interval.ms": 10_000,
+    # A client also asks for metadata as soon as a request fails, or needs an unknown leader.
+    "topic.metadata.refresh.interval.ms": 60_000,
     # The wait doubles with each attempt. A broker that was restarted is found again within two seconds
     # (default: ten); one that is down does not cause many attempts and errors a second.
     "reconnect.backoff.max.ms": 2_000,
@@ -72,6 +72,8 @@ _CLASSIC = {"session.timeout.ms": 9_000, "heartbeat.interval.ms": 2_000}
 """A killed worker's partitions are reassigned after nine seconds. With `group.protocol=consumer` the
 broker sets these (`group.consumer.session.timeout.ms`), and refuses clients that do."""
 _MEMBER = {
+    # The longest delay until a new topic or partition is discovered. No failed request reveals those.
+    "topic.metadata.refresh.interval.ms": 10_000,
     # Otherwise a client that has lost all brokers takes them for gone, and waits for ever for the one that it
     # remembers as its group's coordinator. The other clients ask the bootstrap servers again: see
     # `KafkaConsumer` for what becomes of one that doesn't.

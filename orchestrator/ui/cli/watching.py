@@ -65,6 +65,7 @@ from codeconvoy.schemas.errors import ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_facts import JobStatus
+from codeconvoy.workers.backoff import until_tick
 from codeconvoy.workers.disk_space import ignoring_full_disk
 lazy from codeconvoy.orchestrator.ui.cli.live.branch import follow_branch, until_left
 lazy from codeconvoy.orchestrator.ui.cli.live.terminal import live_view
@@ -401,7 +402,8 @@ async def _poll(
             line, is_explained = await _explain_quiet(fleet, view or before, clock() - changed_at)
             explained_at = clock()
             _report_wait(line, on_standstill, is_standstill=is_explained)
-        await asyncio.sleep(POLL_SECONDS if clock() - changed_at < SETTLE_SECONDS else QUIET_POLL_SECONDS)
+        is_quiet = clock() - changed_at >= SETTLE_SECONDS
+        await asyncio.sleep(until_tick(clock(), QUIET_POLL_SECONDS) if is_quiet else POLL_SECONDS)
 
 
 def _report_wait(line: str, on_standstill: Callable[[str], None] | None, *, is_standstill: bool) -> None:

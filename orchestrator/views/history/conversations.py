@@ -7,7 +7,9 @@ from dataclasses import dataclass
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.tasks import Task
+from codeconvoy.workers.backoff import until_tick
 from codeconvoy.workers.llm.prompt_store import KeptCall, KeptPrompt, PromptStore, TranscriptEntry
+from codeconvoy.workers.running_time import loop_time
 
 POLL_SECONDS = 0.5
 
@@ -51,5 +53,5 @@ async def follow_transcript(fleet: Fleet, task: Task) -> AsyncIterator[Transcrip
             yield state
         if not state.status.is_open:
             return
-        await asyncio.sleep(POLL_SECONDS)
+        await asyncio.sleep(until_tick(loop_time(), POLL_SECONDS))
         job = await fleet.jobs().refreshed(job)

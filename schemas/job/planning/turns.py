@@ -143,7 +143,8 @@ def _start_turn(step: Step, steps: Sequence[PlanStep]) -> None:
     planning = job.planning
     is_final = not step.open_units
     ended = _newly_ended(step, steps)
-    with_details = {one.task_id for one in (*ended, *(one for one in steps if one.needs_planner))}
+    unsettled = (one for one in steps if one.needs_planner or one.state is StepState.RUNNING)
+    with_details = {one.task_id for one in (*ended, *unsettled)}
     checked = _checked(step) if is_final else None
     failed_sets = list_failed_sets(step)
     progress = PlanProgress(

@@ -9,6 +9,7 @@ from codeconvoy.schemas.job.reviews.stages import edit_unit_id
 from codeconvoy.schemas.job.state import JobState, TaskState, TaskStatus
 from codeconvoy.schemas.job.step import Step
 from codeconvoy.schemas.job_spec import TaskSpec
+from codeconvoy.schemas.parts.paid_turns import TurnReason
 from codeconvoy.schemas.parts.plan_records import EarlierPlan, StepState, StepStatus
 from codeconvoy.schemas.results import Worked
 from codeconvoy.schemas.text.excerpts import both_ends
@@ -76,6 +77,11 @@ class PlanStep(NamedTuple):
     @property
     def _detail(self) -> str:
         task = self.task
+        if task.waits_for_set or task.joint.work:
+            return f"Its agent has ended.\n{task.task.report or ''}".rstrip()
+        if self.state is StepState.RUNNING:
+            is_mending = task.status is TaskStatus.DISPATCHED and task.paid_turns.reason is TurnReason.CHECK
+            return "It has failed the check, and was sent back to its agent." if is_mending else ""
         failure = task.reason if task.status.is_unfinished else ""
         answer = task.result.summary if isinstance(task.result, Worked) and not task.changed else ""
         return "\n".join(filter(None, (failure, answer or str(task.task.report or ""))))

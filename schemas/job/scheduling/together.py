@@ -26,6 +26,7 @@ from codeconvoy.schemas.job.state import JobState, TaskEvent, TaskState, TaskSta
 from codeconvoy.schemas.job.state_parts.features import SetMember, TaskSet
 from codeconvoy.schemas.job.step import Dispatch, Step, task_for_worker
 from codeconvoy.schemas.job_facts import JobStatus, RoundAnswered
+from codeconvoy.schemas.parts.messages import UserMessage
 from codeconvoy.schemas.parts.paid_turns import TurnCause, TurnReason
 from codeconvoy.schemas.parts.reasons import Conflicts, Reason
 from codeconvoy.schemas.parts.reports import Section
@@ -37,9 +38,8 @@ MAX_SETBACKS = 20
 MAX_ADVICE_CHARS = 8_000
 """The advice and the check's output have to fit into one feedback."""
 _HOW_TO_MEND = (
-    "Your copy now has all parts, so you can run the check. Nobody is blamed alone, and other authors may "
-    "be mending their parts right now. So mend only the failures whose cause is in your own part. If there "
-    f"are none, change nothing, and say so under '{Section.ANSWER}'."
+    "Your copy now has the work of all these steps, so you can run the check. Mend only the failures whose "
+    f"cause is in your own part. If there are none, change nothing, and say so under '{Section.ANSWER}'."
 )
 
 
@@ -76,7 +76,7 @@ def return_set(step: Step, name: str, advice: Mapping[str, str]) -> None:
         if any(started):
             return
     if len(waiting) == len(members):
-        _fail_members(step, members, f"{_describe_failure(name, failure)}\n{failure.check_output[-500:]}")
+        _fail_members(step, members, f"{_describe_failure(failure)}\n{failure.check_output[-500:]}")
 
 
 def join_again(step: Step, name: str) -> None:
@@ -280,13 +280,14 @@ def _ask_to_mend(step: Step, member: TaskState, failure: Answer, advice: str) ->
         member = asked_about_delay(member)
     elif failure.is_free:
         member = member.with_free_round()
-    request = f"Your share of the repair: {advice[:MAX_ADVICE_CHARS]}\n\n" if advice else ""
-    heading = _describe_failure(member.task.terms.together, failure)
-    return _send_back(step, member, f"{heading}\n{_HOW_TO_MEND}\n\n{request}{output}")
+    feedback = f"{_describe_failure(failure)}\n{output}\n\n{_HOW_TO_MEND}"
+    if advice:
+        feedback += f"\n\n{UserMessage(number=0, text=advice[:MAX_ADVICE_CHARS], is_from_planner=True)}"
+    return _send_back(step, member, feedback)
 
 
-def _describe_failure(name: str, failure: Answer) -> str:
-    return f"the check fails with the parts of {name!r} combined: {failure.check_cause}".removesuffix(": ")
+def _describe_failure(failure: Answer) -> str:
+    return f"the steps that are merged together fail the check: {failure.check_cause}".removesuffix(": ")
 
 
 def _send_back(step: Step, member: TaskState, feedback: Reason) -> bool:

@@ -10,6 +10,8 @@ from contextlib import suppress
 from posixpath import dirname
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.events import Consistency, Entry
 from codeconvoy.schemas.ids import blob_id
@@ -25,12 +27,14 @@ from codeconvoy.workers.coding.wording.meetings import ask_to_fit, quote_goals
 from codeconvoy.workers.coding.wording.other_changes import OtherChange, OtherChanges, whole_diffs
 from codeconvoy.workers.coding.wording.shared_places import MergedText, is_secondary, quote_places
 from codeconvoy.workers.coding.wording.stranded_edits import stranded_message
+from codeconvoy.workers.consumers.gate.queued_base import read_proposed
 from codeconvoy.workers.git.writing.commit_text import purpose_of
 from codeconvoy.workers.meetings.other_side import MetChange, read_met_changes
 from codeconvoy.workers.merge.history.marker_labels import label_conflicts
 from codeconvoy.workers.merge.lines.kinds import strip_lines
 from codeconvoy.workers.merge.lines.markers import conflicts_by_line, has_conflict, original_of, take_own_side
 from codeconvoy.workers.runtime.projection.protocol import Change
+from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange, read_all
 
@@ -84,6 +88,7 @@ class Handover:
             self._tools.checkouts.files, self._run.task.workspace, merged, moved.to_confirm
         )
         goals = await self._read_goals(met)
+        new, with_own_lines = await self._leave_out_own_parts(new)
         changes: OtherChanges = {
             number: change._replace(purpose="") if number in goals else change
             for number, change in describe_changes(new, read).items()
@@ -96,7 +101,8 @@ class Handover:
         diffs = ""
         if not (request and places):  # else the places have the lines that matter
             # The diff of a file whose code has moved would lead the agent to port it again.
-            changes = await self._add_diffs(changes, {*read} - moved.successors.keys(), edits.keys())
+            diffed = {*read} - moved.successors.keys() - with_own_lines
+            changes = await self._add_diffs(changes, diffed, edits.keys())
             diffs = await attach_diffs(self._run.sandbox, whole_diffs(changes))
         is_strong = self._run.task.terms.consistency is Consistency.STRONG
         news = paragraphs(
@@ -107,6 +113,31 @@ class Handover:
             diffs,
         )
         return MergeMessage(request, news, met)
+
+    async def _leave_out_own_parts(self, changes: Sequence[Change]) -> tuple[list[Change], set[str]]:
+        """Reduce the joint change of the agent's own set to the parts of the other members.
+
+        Also return the files of the agent's parts, whose diffs would show its own lines as those of others.
+        """
+        task = self._run.task
+        of_others = []
+        own_paths = set[str]()
+        for change in changes:
+            if not any(part.task_id in task_ids(task) for part in change.parts):
+                of_others.append(change)
+                continue
+            titles: dict[str, str] = {}
+            for part in change.parts:
+                _, proposed = await read_proposed(self._tools.records, task.workspace, part.proposal)
+                paths = [edit.path for edit in proposed.edits]
+                if part.task_id in task_ids(task):
+                    own_paths.update(paths)
+                else:
+                    titles |= dict.fromkeys(paths, proposed.summary)
+            if files := tuple(file for file in change.files if file.path in titles):
+                summary = "; ".join(dict.fromkeys(titles.values()))
+                of_others.append(replace(change, summary=summary, message="", files=files))
+        return of_others, own_paths
 
     async def _read_goals(self, met: Sequence[MetChange]) -> dict[int, str]:
         """Return what the other side was asked for, by its change. Only that tells how both work together."""

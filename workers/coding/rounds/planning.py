@@ -63,7 +63,9 @@ async def _ask(run: AgentRun, work: PlanWork, tools: Tools, earlier: Planned | N
         # Only a planner that has no conversation gets the description again.
         description = paragraphs(description, progress.contract and f"Your contract:\n{progress.contract}")
         further = AnswerFile("plan", partial(parse_changes, progress=progress, roles=work.roles))
-        request = progress_message(progress, further.path, width)
+        known = set(map(str, run.conversation.select_known(job.notes.entries if job else ())))
+        new_notes = tuple(note for note in progress.notes if note not in known)
+        request = progress_message(replace(progress, notes=new_notes), further.path, width)
         return await further.ask(run, description, request=request, earlier=NO_CHANGES)
     if earlier is None:
         return await first.ask(run, description)

@@ -86,13 +86,18 @@ class RoundOpening:
         if stored.session is not None:
             self._run.conversation.restore(stored.session)
             self._run.refusals.conversation = stored.session.content
+            if notes := self._run.notes:
+                notes.shown |= self._run.conversation.select_known(notes.received)
         self._state.unseen.continue_draft(stored)
         is_sent_back = bool(self._state.work.feedback) and not self._has_seen_feedback(stored)
         resolve = ""
+        is_outdated = False
         if isinstance(draft, Proposed):
             resolve, self.news, self._state.met = await self._hand_over(
                 stored, draft, is_sent_back=is_sent_back
             )
+            has_new_files = any(change.number > draft.snapshot for change in self.sent_back_with)
+            is_outdated = has_new_files and self._follows_uncorrected(stored)
         if not is_sent_back:
             request = messages.continuation_message(self._run.inbox.unread)
         elif self._state.work.was_overtaken:
@@ -110,6 +115,8 @@ class RoundOpening:
         objection = stored.objection.removeprefix(confirm).strip()
         # The next draft holds the merged files. Unlike markers, they don't show that nobody has read them.
         self._state.objection = paragraphs(confirm, self._state.objection, objection)
+        if objection and is_outdated:
+            objection = paragraphs(messages.OUTDATED_FAULT, objection)
         command = await attach_patches(self._run.sandbox, select_patches(stored.left_out))
         lost = messages.lost_message(stored.left_out, command)
         return paragraphs(request, resolve, objection, lost, self.news)

@@ -1,9 +1,10 @@
 """A coding agent's conversation, which its program keeps as a file in the sandbox's home."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
+from codeconvoy.schemas.parts.step_notes import StepNote
 from codeconvoy.schemas.proposals import AgentSession, Carried
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.coding.programs.printed_events import Progress
@@ -65,9 +66,12 @@ class AgentConversation:
         _, content = self._session_file(self.session_id)
         if not (place and place.arguments and content):
             return ""
-        stored = content.decode(errors="replace")
-        lines = instructions.splitlines()
-        return "\n".join(line for line in lines if json.dumps(line, ensure_ascii=False)[1:-1] not in stored)
+        return "\n".join(line for line in instructions.splitlines() if not _is_stored(line, content))
+
+    def select_known(self, notes: Iterable[StepNote]) -> set[StepNote]:
+        """Return those of the notes that the agent has got in the conversation that it resumes."""
+        _, content = self._session_file(self.session_id if self.program.preset.resume else "")
+        return {note for note in notes if content and _is_stored(str(note), content)}
 
     def tail(self, session_id: str = "") -> bytes:
         """Return the end of the conversation; empty if there is none."""
@@ -85,3 +89,8 @@ class AgentConversation:
         path = str(session_files[-1].relative_to(self.sandbox.home))
         with Directory(self.sandbox.home) as home:
             return path, home.read(path, limit)
+
+
+def _is_stored(text: str, session: bytes) -> bool:
+    """Return whether a session file, which is JSON, has a text."""
+    return json.dumps(text, ensure_ascii=False)[1:-1].encode(errors="replace") in session

@@ -56,7 +56,8 @@ class NoteCommand:
     send: Callable[[str], Awaitable[None]]
     """Writes a note to the job's log."""
     _sent: set[int] = field(default_factory=set)
-    _shown: set[StepNote] = field(default_factory=set)
+    shown: set[StepNote] = field(default_factory=set)
+    """The notes that the agent has had in a message."""
 
     def install(self) -> None:
         with Directory(self.home) as home:
@@ -65,8 +66,8 @@ class NoteCommand:
 
     def take(self, *, is_new_conversation: bool = False) -> str:
         """Return the notes that the agent has not had in a message; empty if there are none."""
-        new = [note for note in self.received if is_new_conversation or note not in self._shown]
-        self._shown.update(new)
+        new = [note for note in self.received if is_new_conversation or note not in self.shown]
+        self.shown.update(new)
         return "\n".join(map(str, new))
 
     async def send_written(self) -> None:

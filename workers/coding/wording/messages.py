@@ -36,6 +36,10 @@ BOTH_SIDES = (
     "what the other has added. You may edit their lines for that."
 )
 OVERTAKEN = "Others have changed files that your work relies on. Adapt it to their changes, if it needs that."
+OUTDATED_FAULT = (
+    "The following fault was found before the changes of others below came into your files. Check first "
+    "whether it is still there."
+)
 INTERRUPTED_BY_USER = (
     "The user has interrupted you. Your edits are kept, but any running command was stopped, and your "
     "last step may have run in part. Follow the user's message below."
@@ -65,7 +69,7 @@ def scope_of(task: Task, work: EditWork) -> str:
 def user_messages(sent: Sequence[UserMessage], *, is_resumed: bool) -> str:
     """Return the user's messages. A resumed conversation holds the agent's own question already."""
     texts = [_labelled(message, is_resumed) for message in sent]
-    if not all(message.question or message.comments or message.is_relayed for message in sent):
+    if not all(one.question or one.comments or one.is_relayed or one.is_from_planner for one in sent):
         texts.append(f"If the user expects a reply, write it under '{Section.ANSWER}'.")
     return "\n\n".join(texts)
 

@@ -45,6 +45,7 @@ _VERDICTS = """\
 - "missing": "text", if you give up: what is missing, and why.
 """
 _STATES = {
+    StepState.RUNNING: "started, but not merged yet",
     StepState.ASKING: "waits for an answer from the user",
     StepState.INCOMPLETE: "merged, but incomplete",
     StepState.SKIPPED: "skipped, since a step that it needs is not done",

@@ -56,7 +56,8 @@ tests that cover them. Ask for new tests only if the goal does.
 - `needs` is optional: the ids of the steps that must be merged before this one starts. It makes the user \
 wait, so use it only if a contract can't replace it.
 - `together` is optional: a name, such as "async". Each step is merged only if it breaks no test that passes \
-so far. Steps that can't do that alone get the same name, and are checked and merged as one.
+so far, and if its new tests pass. Steps that need each other's code for that get the same name, and are \
+checked and merged as one.
 - `writes` is optional: globs of the only files that the step may edit.{roles}
 
 The user reads your final message beside the plan, and no agent does. Write only your doubts there, briefly: \

@@ -27,9 +27,10 @@ def step_rules(*, is_checked: bool, gets_notes: bool) -> str:
         f"and no fuzzing, benchmark or comparison of your own{_CHECKED_LATER if is_checked else ''}.",
         "If you need code of a step that is not done, use it as the plan and its contract describe it. Don't "
         "write that code, and write no stand-in, stub or mock for it, not even for a trial run.",
-        "Add only the tests that the goal asks for or that your own part needs, and none that can't pass "
-        "when your step is checked. Run what can run without the other steps. That the rest is untested is "
-        "no caveat.",
+        "Add only the tests that the goal asks for or that your own part needs. If a new test needs a step "
+        "that your files lack, and that is not merged together with yours, leave the test out and name it "
+        'as "further_work". Run what can run without the other steps. That the rest is untested is no '
+        "caveat.",
         "If you settle something that another step must know, such as a case that the contract leaves open, "
         f"run `~/{NOTE_COMMAND} 'TEXT'` at once. It sends up to {MAX_NOTE_BYTES} bytes to the other agents, "
         f"who don't reply.{'' if gets_notes else _FETCH_NOTES}",

@@ -831,7 +831,10 @@ class Gate:
             current_relocation().check_cache()
         self._suspect_tools(_change_step(stack), stack, 1, move.run)
         contested = await self._find_collision(stack, move) if evidence.first.has_agent else ()
-        failed = rejection_of(move, evidence, head.changes, entry.proposal, self.checks.clean)
+        is_joint = bool(stack.items[0].proposed.parts)
+        failed = rejection_of(
+            move, evidence, head.changes, entry.proposal, self.checks.clean, is_joint=is_joint
+        )
         failed = msgspec.structs.replace(failed, contested=contested)
         await self._writer.append(
             self._writer.of_round(head.name, entry.job_id, entry.task_id, entry.round, failed)

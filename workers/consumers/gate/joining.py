@@ -48,7 +48,10 @@ async def join_parts(files: FileReader, records: Records, task: Task, work: Join
         edits = await _net_edits(stack, joined)
         now = await workspaces.view(task.workspace)
         if now is not None and now.changes == head.changes:  # else the stack may have read from both heads
-            joint = _joint_change(task, latest[0].proposed, [part.proposed for part in joined], head.changes)
+            # The commit belongs to the set's first task, so that task's title comes first.
+            members = [part.origin.task_id for part in latest]
+            by_member = sorted(joined, key=lambda part: members.index(part.origin.task_id))
+            joint = _joint_change(task, latest[0].proposed, [one.proposed for one in by_member], head.changes)
             origins = tuple(part.origin for part in joined)
             return msgspec.structs.replace(joint, edits=edits, parts=origins, misfits=misfits)
     raise AgentError(f"workspace {task.workspace!a} is not open")

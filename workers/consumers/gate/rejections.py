@@ -22,11 +22,19 @@ _ADVICE = {
         "the change exactly as it is, and just say so: further runs then decide."
     ),
 }
+_TO_KEEP = (Doubt.INSTALL, Doubt.EARLY)
+"""Their advice is to keep an innocent change. A job words that for a set, whose planner reads the output."""
 _UNPROVEN = "it fails without the change too, and its merge lands only with a check that passes"
 
 
 def rejection_of(
-    move: SendBack, evidence: Evidence, head: int, proposal: int, clean: Callable[[str], str]
+    move: SendBack,
+    evidence: Evidence,
+    head: int,
+    proposal: int,
+    clean: Callable[[str], str],
+    *,
+    is_joint: bool = False,
 ) -> CheckFailed:
     """Return the record for a move. `clean` removes secrets."""
     run = move.run
@@ -55,9 +63,10 @@ def rejection_of(
     is_early = move.doubt is Doubt.EARLY
     is_free = is_early or (move.doubt is not Doubt.HEAD and move.doubt in evidence.first.free)
     is_overdue = is_free and move.doubt is Doubt.SLOW
+    is_worded_by_job = is_overdue or (is_joint and move.doubt in _TO_KEEP)
     if run.is_warm:
         output += f"\n\n{CACHE_ADVICE}"
-    elif move.doubt in _ADVICE and not is_overdue:  # the job words the question about a slow check
+    elif move.doubt in _ADVICE and not is_worded_by_job:
         output += f"\n\n{_ADVICE[move.doubt]}"
     return CheckFailed(
         head=head,

@@ -124,8 +124,7 @@ def test_after_a_failed_check_all_mend_on_the_joint_change():
     assert world.working == "abc"
     for task in world.waiting():
         assert (task.stacked_on, task.terms.has_failed_check) == ((offset,), True)
-        assert task.feedback[-1].startswith("the check fails with the parts of 'port' combined: test_x")
-        assert task.feedback[-1].endswith("E: 1 != 2")
+        assert "fail the check: test_x\nE: 1 != 2\n" in task.feedback[-1]
 
 
 def test_only_the_members_with_advice_mend_and_the_others_keep_their_parts(monkeypatch):

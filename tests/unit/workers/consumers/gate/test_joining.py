@@ -18,7 +18,7 @@ LINES = b"first\n\n\n\nlast\n"
 
 
 def hold(world: GateWorld, task: str, files: dict[str, bytes]) -> int:
-    answer = world.queue(task, files, together="port").answer
+    answer = world.queue(task, files, together="port", summary=f"Write {task}").answer
     assert answer.kind is AnswerKind.HELD
     return answer.held
 
@@ -38,6 +38,23 @@ def test_parts_that_fail_alone_land_as_one_change_after_one_run():
     world.drain()
     assert world.holds() == {"a": b"needs b", "b": b"needs a", "list": b"A\n\n\n\nB\n"}
     assert (world.state.green, len(world.requests)) == (1, 1)
+
+
+def test_a_joint_change_has_the_title_of_its_first_member_whoever_has_ended_first():
+    world = GateWorld({"list": LINES})
+    b = hold(world, "b", {"b": b"B"})
+    a = hold(world, "a", {"a": b"A"})
+    assert join(world, a, b).message == "Write a (+1 more)\n\nWrite a\n\nWrite b"
+
+
+def test_the_output_of_a_failed_joint_change_has_no_advice_for_a_single_author():
+    world = GateWorld({"list": LINES})
+    parts = hold(world, "a", {"a": b"broken"}), hold(world, "b", {"b": b"B"})
+    world.log.add(world.record(join(world, *parts), "a", 2))
+    world.drain(disputes=False)
+    answer = world.log.workspace.round("a").answer
+    assert answer.is_early
+    assert "keep the change" not in answer.check_output
 
 
 def test_a_carrier_whose_part_conflicts_gets_the_joint_change_as_the_work_of_others():

@@ -33,6 +33,8 @@ class PlanView:
     """The ids of the steps that are checked and merged together, for each such set."""
     contract: str
     """The text that every step gets."""
+    doubts: str
+    """The message that the planner wrote with its first plan, such as what it has assumed."""
     parallel: int
     """The job's limit of agents; 0 if it has none."""
     activity: str
@@ -92,6 +94,7 @@ def plan_of(job: JobState) -> PlanView | None:
         longest_chain=longest,
         sets=tuple(tuple(step.id for step in wanted if step.together == name) for name in set_names),
         contract=(waiting.contract if waiting else "") or job.spec.contract,
+        doubts=planned.summary if (planned := waiting or job.planned) else "",
         parallel=job.spec.parallel,
         activity=describe_planner(job),
         revisions=job.planning.revisions,

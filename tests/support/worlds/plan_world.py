@@ -62,11 +62,11 @@ class PlanWorld(JobWorld):
         return {one.id: str(one.state) for one in steps_of(self.state)}
 
 
-def planned(*tasks, submit=submitted, **fields):
+def planned(*tasks, submit=submitted, doubts="", **fields):
     pipeline = Pipeline(generate=("codex",), review=(), test=())
     job = spec(planner="codex", plans_goals=True, files=(), pipeline=pipeline, **fields)
     world = PlanWorld(job, submit)
-    world.answer(world.one(PlanWork)[0], result=Planned(tasks=tasks, contract="cents"))
+    world.answer(world.one(PlanWork)[0], result=Planned(tasks=tasks, contract="cents", summary=doubts))
     return world
 
 

@@ -92,8 +92,6 @@ def _write(job: JobState, path: Path, output: Output) -> None:
     else:
         for line in overview_lines(shown, str(path)) if (shown := plan_of(job)) else ():
             stdout().print(line, soft_wrap=True)
-        if job.planned and job.planned.summary:
-            stdout().print(f"The planner writes:\n{plain(job.planned.summary)}", soft_wrap=True)
         name = plain(shlex.quote(str(path)))
         tasks = counted(len(spec.tasks), "task")
         stdout().print(f"Wrote {tasks} to {name}. Read it, then: convoy run {name}", soft_wrap=True)

@@ -56,7 +56,7 @@ def requests_of(view: JobView) -> list[Request]:
             steps = (describe_step(number, task) for number, task in enumerate(plan.tasks, 1))
             replies = (f"convoy approve {view.job.job_id[:SHORT_ID]}, or {reply_command(state)}",)
             keys = "Press y to accept, e to edit, a to answer"
-            paragraphs = (*steps, *overview_lines(shown, "convoy board"), plan.summary)
+            paragraphs = (*steps, *overview_lines(shown, "convoy board"))
             requests.append(Request("The plan waits for you", paragraphs, replies, keys))
         elif state.status is TaskStatus.ASKING and state.question is not None:
             requests.append(request_of_question(state))

@@ -10,13 +10,19 @@ _CONTRACT_LINES = 10
 
 
 def overview_lines(plan: PlanView, source: str) -> Iterator[str]:
-    """Yield the order of the steps, and the start of the contract. `source` is where the rest of that is."""
+    """Yield the order of the steps, the start of the contract, and the planner's doubts.
+
+    `source` names the command or file that has the whole contract.
+    """
     yield from map(plain, plan.order)
     if lines := [line for line in plan.contract.splitlines() if line.strip()]:
         yield "Every step gets this contract:"
         yield from (f"  {plain(line)}" for line in lines[:_CONTRACT_LINES])
         if rest := lines[_CONTRACT_LINES:]:
             yield f"  … {counted(len(rest), 'more line')}: {plain(source)}"
+    if plan.doubts:
+        yield "The planner writes:"
+        yield from (f"  {plain(line)}" for line in plan.doubts.splitlines())
 
 
 def plan_notices(before: JobState | None, job: JobState) -> Iterator[str]:

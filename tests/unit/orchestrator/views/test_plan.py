@@ -67,12 +67,22 @@ def test_a_plan_that_starts_at_once_begins_with_its_order_and_contract():
     assert list(lasting_notices(view, view)) == []
 
 
+def test_a_plan_that_starts_at_once_shows_the_doubts_of_its_planner():
+    world = planned(*STEPS, doubts="I assume euros.")
+    notices = list(lasting_notices(None, JobView(world.state)))
+    assert notices[-2:] == [
+        "The planner writes:",
+        "  I assume euros.",
+    ]
+    assert "I assume euros." in on_board(world)
+
+
 def test_a_waiting_plan_shows_the_same_once():
     world = planned(*STEPS, parallel=2, human=HumanSpec(at_terminal=True))
     waiting = JobView(world.state)
     assert task_title(world.state.waiting_planner) == f"Plan: {world.state.spec.goal}"
     (request,) = requests_of(waiting)
-    assert list(request.paragraphs[5:-1]) == OVERVIEW
+    assert list(request.paragraphs[5:]) == OVERVIEW
     page = [text.plain for text in plan_texts(world.state.waiting_planner.waiting_plan, plan_of(world.state))]
     assert {*ORDER, "cents"} <= set(page)
     details = "\n".join(request_of_task(world.state, world.state.waiting_planner).details)

@@ -35,6 +35,7 @@ from codeconvoy.orchestrator.hosting.local.fingerprints import (
     merge_fingerprints,
     without_other_roles,
 )
+from codeconvoy.orchestrator.hosting.local.interrupted_jobs import RENEW_SECONDS, pause_interrupted_jobs
 from codeconvoy.orchestrator.hosting.local.left_copy import CopyWriter
 from codeconvoy.orchestrator.hosting.local.local_fleet import (
     bring_up,
@@ -123,7 +124,8 @@ class LocalFleet:
         """Held while processes are added or removed."""
         self._commands: dict[asyncio.StreamWriter, FleetRequest | None] = {}
         """The connected commands, each with its request once its components have been started."""
-        self._detached_jobs: set[asyncio.Task[None]] = set()
+        self._detached_jobs: dict[asyncio.Task[None], str] = {}
+        """The tasks that follow detached jobs, each with its job's id."""
         self._follow_job: FollowJob | None = None
         self._upkeep: UpkeepNeeds | None = None
         """None while no git worker runs."""
@@ -134,6 +136,7 @@ class LocalFleet:
         self._authors: set[Child] = set()
         """The workers that were started for fixes and for earlier goals."""
         self._lingers_until = 0.0
+        self._renews_pauses_at = 0.0
         self._needs_version: object = None
         self._all_ended_at: list[int] | None = None
         """The offsets of the projection of jobs at which no job was open."""
@@ -199,6 +202,7 @@ class LocalFleet:
                             self._skip_grace.set()  # the next fleet may start at once
                             break
                         await self._provide_for_jobs()
+                        await self._renew_pauses()
                         await self._stop_if_idle()
                         await sleep_unless(self.stopping, _IDLE_POLL_SECONDS)
         finally:
@@ -317,6 +321,14 @@ class LocalFleet:
                 await self._upkeep.refresh(self._fleet)
                 await self._provide_authors(self._fleet, self._upkeep, request)
 
+    async def _renew_pauses(self) -> None:
+        if self._fleet is None or self._upkeep is None or time.monotonic() < self._renews_pauses_at:
+            return
+        self._renews_pauses_at = time.monotonic() + RENEW_SECONDS
+        # These jobs keep the fleet running, so a pause of theirs would never end.
+        keeping = FleetRequest((), {}, attends=(*self._detached_jobs.values(), *self._upkeep.roles_by_fix))
+        await pause_interrupted_jobs(self._fleet, [keeping, *self._attending], self._children)
+
     async def _may_have_new_needs(self, fleet: Fleet) -> bool:
         """Return whether a job, a command or a worker has changed since the last call, or a look is due."""
         try:
@@ -414,7 +426,7 @@ class LocalFleet:
 
     def _detach(self, request: FleetRequest) -> None:
         def release(following: asyncio.Task[None]) -> None:
-            self._detached_jobs.remove(following)
+            del self._detached_jobs[following]
             self._linger(self._allowed_linger(request))
 
         assert self._fleet is not None, "only the background detaches jobs"
@@ -422,7 +434,7 @@ class LocalFleet:
         following = asyncio.create_task(
             self._follow_job(self._fleet, request.job_id, request.variables, self.stopping)
         )
-        self._detached_jobs.add(following)
+        self._detached_jobs[following] = request.job_id
         following.add_done_callback(release)
 
     @property

@@ -749,6 +749,82 @@ def test_comments_outlive_another_line_and_a_drop_and_are_sent_as_they_are_shown
     expect(row.locator(".thread")).to_contain_text("Too few")
 
 
+@pytest.mark.parametrize("agent", ["claude-code", "codex"])
+def test_each_review_reaches_its_agent_once_also_after_update_restore_and_put_first(page, place, agent):
+    goals = (task(f"Add {name}", f"RUN echo 0 > {name}", role=agent) for name in ("apples", "pears"))
+    spec = place.job(*goals, check="true", parallel=1)
+    del spec["workspace"]  # only the goals of a workspace that the fleet has chosen can be reordered
+    job = place.fleet.ended(place.fleet.submit(spec))
+    repo = Path(spec["repository"])
+    git(repo, "config", "user.name", "Ann")
+    git(repo, "config", "user.email", "ann@example.org")
+    page.goto(f"/results/{job.job_id}")
+    row = page.locator("#goals .goals > li", has_text="Add pears")
+    pears = page.locator(".diff", has=page.locator(".path", has_text="pears"))
+    lines = ["+0"]
+
+    def wait_for_jobs(count):
+        expect(page.locator("#jobs a")).to_have_count(count)
+        place.fleet.ended(page.locator("#jobs a").first.get_attribute("href").rpartition("/")[2])
+
+    def review(word):
+        jobs = page.locator("#jobs a").count()
+        steps = f"Add {word}\nRUN echo {word} >> pears\nSAY ANSWER: Comment 1: I have added {word}."
+        write_comment(pears, "Comment on line 1", steps)
+        click(page, "Send 1 comment")
+        wait_for_jobs(jobs + 1)
+        expect(page.locator(".comment-answer", has_text=f"I have added {word}.")).to_have_count(1)
+        lines.append(f"+{word}")
+        expect(pears.locator(".added td:last-child")).to_have_text(lines)
+
+    def start_job(scope, button):
+        with page.expect_navigation():
+            scope.get_by_role("button", name=button).click()
+        place.fleet.ended(page.url.rpartition("/")[2])
+        page.reload()
+
+    review("first")
+    review("second")
+    commit(repo, {"apples": b"mine\n"}, "Add my apples")
+    start_job(page, "Update")
+    review("updated")
+    click(row, "Drop")
+    start_job(row, "Restore")
+    review("restored")
+    start_job(row, "Put first")
+    review("reordered")
+    click(page, "Apply to main")
+    expect(page.locator("#result")).to_contain_text("Applied to main")
+    assert (repo / "pears").read_text().split() == [line[1:] for line in lines]
+
+
+def test_a_program_gets_only_the_new_comment_of_a_second_review(page, place):
+    job = place.fleet.ended(place.fleet.submit(place.job(task("Add pears", "RUN echo 0 > pears"))))
+    page.goto(f"/results/{job.job_id}")
+    for word in ("first", "second"):
+        steps = f"Did {word}\nRUN echo \"$prompt\" | grep -o 'Did [a-z]*$' > pears"
+        write_comment(page.locator("#diff"), "Comment on line 1", steps)
+        click(page, "Send 1 comment")
+        expect(page.locator("#diff .added td:last-child").last).to_have_text(f"+Did {word}")
+    expect(page.locator("#diff .added td:last-child")).to_have_text(["+Did second"])
+
+
+def test_a_plan_shows_a_programs_doubts_and_asks_before_it_leaves_a_typed_text_out(page, place):
+    spec = place.job(goal="Fees", planner="splitter", human={"at_terminal": True})
+    job_id = place.fleet.submit(spec)
+    page.goto(f"/jobs/{job_id}")
+    expect(page.locator("#needs")).to_contain_text("I assume a flat fee")
+    page.get_by_text("Edit the plan").click()
+    editor = page.get_by_label("The plan", exact=True)
+    editor.fill(editor.input_value() + "- goal: Log the fee\n")
+    page.get_by_label("Your answer").fill("In cents")
+    with page.expect_event("dialog", lambda dialog: "does not send your answer" in dialog.message):
+        click(page, "Start the plan")
+    assert len(place.fleet.ended(job_id).planned.tasks) == 2
+    expect(page.locator("#kept textarea")).to_have_value("In cents")
+    page.get_by_role("button", name="Discard").click()
+
+
 def test_an_edited_conflict_is_merged_with_what_lands_meanwhile(world, page, place):
     repository(place.directory / "repo", {"list": b"".join(b"%d\n" % n for n in range(1, 31))})
     lines = {"one": 1, "other": 1, "near": 15, "far": 30}
@@ -829,6 +905,13 @@ def test_ten_goals_leave_room_for_the_files_on_a_laptop_and_a_caveat_leads_to_it
     expect(page.locator("#goals li:has([open])")).to_contain_text("Goal 1")
     expect(page.locator("#diff-title")).to_contain_text("1 file changed")
     inspect(page, "result-read-first")
+
+    page.goto(f"/results/{job.job_id}")
+    page.set_viewport_size(PHONE)
+    files = page.get_by_label("Changed files")
+    assert files.evaluate("list => list.scrollHeight > list.clientHeight")
+    expect(files).to_have_css("background-image", re.compile("gradient"))  # the sign that it scrolls
+    page.set_viewport_size(DESKTOP)
 
 
 def test_pictures_go_from_the_agent_to_the_page_and_from_a_comment_to_the_agent(page, place):

@@ -40,7 +40,8 @@ from codeconvoy.orchestrator.views.jobs.job_report import report_of
 from codeconvoy.orchestrator.views.jobs.job_view import read_job_views
 from codeconvoy.orchestrator.views.pull_requests.description import WorkspaceReport
 from codeconvoy.orchestrator.views.results.inbox import goals_now, read_inboxes
-from codeconvoy.orchestrator.views.results.job_result import JobDiff, read_job_changes
+from codeconvoy.orchestrator.views.results.job_result import JobChanges, JobDiff, read_job_changes
+from codeconvoy.orchestrator.views.results.result_commit import result_commit
 from codeconvoy.orchestrator.views.results.undone import undone_files
 from codeconvoy.orchestrator.views.tasks import drafts
 from codeconvoy.schemas.errors import AgentError, BadInput
@@ -296,6 +297,12 @@ def test_a_branch_that_a_person_has_changed(jobs, what):
     assert diff(jobs, job).files == ("a.txt",)
     assert len(applied(jobs, job).notes) == 1 + (what == "reworded")
     assert texts_of(repo, "main") == {**FILES, "a.txt": "1\n", **mine}
+
+
+@pytest.mark.parametrize(("status", "advice"), [(JobStatus.RUNNING, "watch"), (JobStatus.FAILED, "publish")])
+def test_only_an_ended_job_without_a_commit_is_advised_to_publish(status, advice):
+    with pytest.raises(BadInput, match=f"convoy {advice} job"):
+        result_commit(JobChanges([JobState(job_id="job", status=status)]), source=None)
 
 
 def test_pruned_commits_and_other_repositories_are_refused(jobs, tmp_path):

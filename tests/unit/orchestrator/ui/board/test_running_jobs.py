@@ -2,17 +2,20 @@
 
 import html
 import re
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
 from codeconvoy.orchestrator.actions.continuing.tell import tell
 from codeconvoy.orchestrator.client.control import JobControl
+from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.ui.board.actions import resolve_conflict
 from codeconvoy.orchestrator.ui.board.forms import Form
 from codeconvoy.orchestrator.ui.board.pages import conflict as conflict_page
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.ui.board.visit import Visit
+from codeconvoy.orchestrator.ui.cli.live.actions import Actions
+from codeconvoy.orchestrator.views.results.inbox import read_inbox
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Strategy
 from codeconvoy.schemas.job.state import TaskStatus
@@ -68,6 +71,22 @@ def test_a_ready_goal_is_applied_while_another_waits_and_that_one_follows(jobs, 
     jobs.apply()
     assert (jobs.repo / "list").read_text() == "ann\n2\n3\n4\n5\nbob\n"
     assert git(jobs.repo, "log", "--no-merges", "--format=%s").count("first ann") == 1
+
+
+@pytest.mark.parametrize("fields", [{}, {"workspace": "shop"}], ids=["branch", "named workspace"])
+def test_the_live_screen_applies_the_ready_goal_that_it_has_offered(jobs, monkeypatch, fields):
+    monkeypatch.chdir(jobs.repo)
+    job_id = jobs.submit(jobs.spec("first ann", "ask", human=WAITS, **fields))
+    wait_for(jobs, job_id, TaskStatus.DONE, TaskStatus.ASKING)
+    view = Mock(inbox=jobs.wait(read_inbox(jobs.fleet, jobs.repo)))
+    control = MagicMock(steering=lambda _: Mock(fleet=jobs.fleet, settings=Settings(cache=jobs.fleet.cache)))
+    actions = Actions(view, control)
+    assert actions.can_apply
+    actions.apply()
+    [dialog] = view.form.open.call_args.args
+    assert dialog.label == "Apply 1 goal to main?"
+    jobs.wait(dialog.send({}))
+    assert (jobs.repo / "list").read_text() == LIST.replace("first", "ann")
 
 
 def test_nothing_is_applied_of_a_job_that_is_checked_only_at_its_end(jobs):

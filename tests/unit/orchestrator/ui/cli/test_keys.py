@@ -221,13 +221,28 @@ def test_a_ready_goal_of_a_running_job_is_offered_only_if_it_can_be_applied(view
     assert (view.form.prompt is not None) == wants_gate
 
 
-def test_a_plan_does_not_start_without_a_word_on_the_answer_that_was_typed(view):
+def show_waiting_plan(view):
     pipeline = Pipeline(generate=("codex",), review=(), test=())
     human = HumanSpec(at_terminal=True)
     world = JobWorld(spec(files=(), planner="codex", plans_goals=True, pipeline=pipeline, human=human))
     world.imports()
     world.answer(world.one(PlanWork)[0], result=Planned(tasks=(TaskSpec(role="codex", goal="Add a fee"),)))
     view.show(JobView(world.state))
+
+
+def test_an_answer_to_a_plan_is_not_sent_without_a_word_on_the_edits(view, monkeypatch):
+    async def add_step(editor):
+        editor.text += "\n- goal: Log it"
+
+    monkeypatch.setattr(actions.Buffer, "open_in_editor", add_step)
+    show_waiting_plan(view)
+    asyncio.run(Actions(view, Mock()).edit_plan())
+    view.go_back()
+    assert "without your edits" in press(view, "a")
+
+
+def test_a_plan_does_not_start_without_a_word_on_the_answer_that_was_typed(view):
+    show_waiting_plan(view)
     press(view, "aIn cents")
     view.form.close(keeps_text=True)
     press(view, "y")

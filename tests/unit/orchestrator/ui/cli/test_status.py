@@ -29,7 +29,7 @@ from codeconvoy.workers.coding.turns.activities import Activity
 from tests.support.samples.screens import land, started
 from tests.support.samples.submitted import old_log, submitted
 from tests.support.samples.summaries import status_screen
-from tests.support.worlds.begun_jobs import kept_change
+from tests.support.worlds.begun_jobs import begun, goal_spec, kept_change
 from tests.support.worlds.job_world import EDITS_ONLY, JobWorld, spec
 
 CEILING = "ceiling: waiting until 2024-10-05 00:00 UTC: the daily ceiling of $1.00 does not cover a call"
@@ -233,3 +233,10 @@ def test_after_a_false_pass_no_goal_is_ready_before_its_run_from_scratch():
     again = kept_change(task.task_id, 1, "a", follows_false_pass=True)
     job = msgspec.structs.replace(world.state, following=world.state.following.updated(pending=(again,)))
     assert [goal.reason for goal in goals_now(JobView(job))] == ["being checked again, from scratch"]
+
+
+def test_a_goal_that_goes_through_the_gate_again_is_not_said_to_be_updated():
+    world = begun(goal_spec(), carried=(kept_change("first", 1, "a", follows_false_pass=True),))
+    assert world.waiting()[0].carried
+    reasons = {goal.title: goal.reason for goal in goals_now(JobView(world.state))}
+    assert reasons["first"] == "being checked again, from scratch"

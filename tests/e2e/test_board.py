@@ -86,7 +86,10 @@ SPLIT_WORDS = """cells => cells.filter(cell => {
 
 
 class ScriptedModel:
-    """Follows the steps in its prompts. After `HOLD name`, its last reply waits for the test."""
+    """Follows the steps in its prompts. After `HOLD name`, its last reply waits for the test.
+
+    In a step, `Comment N` stands for the label of the latest comment.
+    """
 
     def __init__(self):
         self.held = set()
@@ -96,6 +99,8 @@ class ScriptedModel:
     def __call__(self, asked):
         script = prompts_in(asked)
         self.calls.append(script)
+        if labels := re.findall(r"\((Comment \d+)\)\n", script):
+            script = script.replace("Comment N", labels[-1])
         if results(asked) == 1 and (hold := re.search(r"^HOLD (\w+)", script, re.MULTILINE)):
             release = self.released[hold[1]]
             self.held.add(hold[1])
@@ -761,7 +766,7 @@ def test_each_review_reaches_its_agent_once_also_after_update_restore_and_put_fi
     page.goto(f"/results/{job.job_id}")
     row = page.locator("#goals .goals > li", has_text="Add pears")
     pears = page.locator(".diff", has=page.locator(".path", has_text="pears"))
-    lines = ["+0"]
+    words = []
 
     def wait_for_jobs(count):
         expect(page.locator("#jobs a")).to_have_count(count)
@@ -769,13 +774,16 @@ def test_each_review_reaches_its_agent_once_also_after_update_restore_and_put_fi
 
     def review(word):
         jobs = page.locator("#jobs a").count()
-        steps = f"Add {word}\nRUN echo {word} >> pears\nSAY ANSWER: Comment 1: I have added {word}."
+        steps = f"Add {word}\nRUN echo {word} >> pears\nSAY ANSWER: Comment N: I have added {word}."
         write_comment(pears, "Comment on line 1", steps)
         click(page, "Send 1 comment")
         wait_for_jobs(jobs + 1)
-        expect(page.locator(".comment-answer", has_text=f"I have added {word}.")).to_have_count(1)
-        lines.append(f"+{word}")
-        expect(pears.locator(".added td:last-child")).to_have_text(lines)
+        words.append(word)
+        expect(pears.locator(".added td:last-child")).to_have_text([f"+{line}" for line in ("0", *words)])
+        # The earlier comments are still there, each with its own answer.
+        expect(pears.locator(".comment-answer")).to_have_text(
+            [re.compile(rf"^\s*{agent}\s+I have added {one}\.\s*$") for one in words]
+        )
 
     def start_job(scope, button):
         with page.expect_navigation():
@@ -795,7 +803,7 @@ def test_each_review_reaches_its_agent_once_also_after_update_restore_and_put_fi
     review("reordered")
     click(page, "Apply to main")
     expect(page.locator("#result")).to_contain_text("Applied to main")
-    assert (repo / "pears").read_text().split() == [line[1:] for line in lines]
+    assert (repo / "pears").read_text().split() == ["0", *words]
 
 
 def test_a_program_gets_only_the_new_comment_of_a_second_review(page, place):

@@ -810,27 +810,46 @@ def test_a_program_gets_only_the_new_comment_of_a_second_review(page, place):
     job = place.fleet.ended(place.fleet.submit(place.job(task("Add pears", "RUN echo 0 > pears"))))
     page.goto(f"/results/{job.job_id}")
     for word in ("first", "second"):
-        steps = f"Did {word}\nRUN echo \"$prompt\" | grep -o 'Did [a-z]*$' > pears"
+        steps = f"Write {word}\nRUN echo \"$prompt\" | sed -n 's|^Write ||p' > pears"
         write_comment(page.locator("#diff"), "Comment on line 1", steps)
         click(page, "Send 1 comment")
-        expect(page.locator("#diff .added td:last-child").last).to_have_text(f"+Did {word}")
-    expect(page.locator("#diff .added td:last-child")).to_have_text(["+Did second"])
+        expect(page.locator("#diff .added td:last-child").last).to_have_text(f"+{word}")
+    expect(page.locator("#diff .added td:last-child")).to_have_text(["+second"])
 
 
-def test_a_plan_shows_a_programs_doubts_and_asks_before_it_leaves_a_typed_text_out(page, place):
-    spec = place.job(goal="Fees", planner="splitter", human={"at_terminal": True})
-    job_id = place.fleet.submit(spec)
-    page.goto(f"/jobs/{job_id}")
-    expect(page.locator("#needs")).to_contain_text("I assume a flat fee")
-    page.get_by_text("Edit the plan").click()
-    editor = page.get_by_label("The plan", exact=True)
-    editor.fill(editor.input_value() + "- goal: Log the fee\n")
-    page.get_by_label("Your answer").fill("In cents")
-    with page.expect_event("dialog", lambda dialog: "does not send your answer" in dialog.message):
-        click(page, "Start the plan")
-    assert len(place.fleet.ended(job_id).planned.tasks) == 2
-    expect(page.locator("#kept textarea")).to_have_value("In cents")
-    page.get_by_role("button", name="Discard").click()
+def test_a_plan_shows_a_programs_doubts_and_asks_before_it_leaves_a_typed_text_out(world, page, project):
+    # Only the plan of a person at the board or at a terminal waits. That of `convoy submit` starts at once.
+    page.get_by_role("link", name="New goal").click()
+    page.get_by_label("Goals").fill("Fees")
+    for agent in ("claude-code", "splitter"):
+        page.get_by_role("group", name="Agents").get_by_label(agent).press("Space")
+    page.locator("details:has([name=plan]) > summary").click()
+    page.get_by_label("The first agent splits the goal").check()
+    click(page, "Start")
+    page.wait_for_url("**/results/*")
+    needs, kept = page.locator("#needs"), page.get_by_role("region", name="Not sent")
+
+    def type_both_and_click(button, left_out):
+        expect(needs).to_contain_text("I assume a flat fee")
+        expect(needs.get_by_role("heading", name="Plan: Fees")).to_be_visible()
+        needs.get_by_text("Edit the plan").click()
+        editor = needs.get_by_label("The plan", exact=True)
+        editor.fill(editor.input_value() + "- goal: Log the fee\n")
+        needs.get_by_label("Your answer").fill("In cents")
+        with page.expect_event("dialog", lambda dialog: f"does not send {left_out}" in dialog.message):
+            assert click(needs, button).response().ok
+
+    type_both_and_click("Answer", left_out="your edits")
+    expect(kept.locator("textarea")).to_have_value(re.compile("Log the fee"))
+    kept.get_by_role("button", name="Discard").click()
+    type_both_and_click("Start the plan", left_out="your answer")
+    expect(kept.locator("textarea")).to_have_value("In cents")
+    kept.get_by_role("button", name="Discard").click()
+    steps = world.fleet.ended(page.url.rpartition("/")[2]).planned.tasks
+    assert [(step.goal, step.role) for step in steps] == [
+        ("Add a fee", "splitter"),
+        ("Log the fee", "splitter"),
+    ]
 
 
 def test_an_edited_conflict_is_merged_with_what_lands_meanwhile(world, page, place):

@@ -28,8 +28,9 @@ def interruptible(job_id: str, then: Interrupted = Interrupted.GOES_ON) -> Itera
     except asyncio.CancelledError:
         _report(then.describe(job_id))
         raise
-    except RedisError:
-        _report(Interrupted.NO_FLEET.describe(job_id))
+    except (RedisError, Unavailable) as error:
+        if isinstance(error, RedisError) or error.service == "Redis":  # the projection's store converts it
+            _report(Interrupted.NO_FLEET.describe(job_id))
         raise
 
 

@@ -229,7 +229,7 @@ def test_a_job_from_the_form_to_the_causes_of_a_line(world, page):
     page.get_by_role("link", name="New goal").click()
     expect(page.get_by_label("Budget in dollars")).to_have_value("50")
     expect(page.get_by_role("group", name="Agents").get_by_label("claude-code")).to_be_checked()
-    expect(page.get_by_role("group", name="Agents").get_by_role("checkbox")).to_have_count(4)
+    expect(page.get_by_role("group", name="Agents").get_by_role("checkbox")).to_have_count(5)
     page.get_by_text("can't run now").click()
     expect(page.locator(".unable")).to_contain_text("convoy worker aider")
     inspect(page, "new-job")

@@ -21,7 +21,7 @@ from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.git.transport.user_context import USER_DIRECTORY
 from codeconvoy.workers.job_projection.job_search import jobs_matching
 from codeconvoy.workers.job_projection.protocol import Jobs
-from codeconvoy.workers.result.goals import GoalTask, goal_records, latest_tasks
+from codeconvoy.workers.result.goals import GoalTask, goal_records, latest_tasks, left_workspaces
 from codeconvoy.workers.runtime.projection.job_index import SUMMARY
 lazy from codeconvoy.orchestrator.views.results.user_branch import (
     jobs_in_view,
@@ -161,7 +161,10 @@ def current_job(job: JobState, jobs: Sequence[JobState], goal_id: str = "") -> J
     goal_ids = {goal_id} if goal_id else {state.task.goal_id for state in job.tasks.values() if state.unit}
     records = goal_records(jobs)
     carriers = filter(None, (records[known].carrier for known in goal_ids & records.keys()))
-    return max([job, *carriers], key=_age)
+    holders = {holder.job_id: holder for holder in (*carriers, job)}.values()
+    # An older job that still runs can carry the work of a newer one, so the age alone does not decide.
+    left = left_workspaces(state.task for holder in holders for state in holder.tasks.values())
+    return max(holders, key=lambda one: (one.spec is not None and one.spec.workspace not in left, _age(one)))
 
 
 def latest_task(jobs: Sequence[JobState], task_id: str) -> tuple[JobState, TaskState]:

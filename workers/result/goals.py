@@ -1,12 +1,13 @@
 """Gives each goal one record, across the jobs that retry it, follow it up and carry it."""
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
 from codeconvoy.schemas.job.state import JobState, Stage, TaskState, TaskStatus
 from codeconvoy.schemas.job.work_kinds import kind_of
+from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.runtime.projection.undoes import undone_by_path
 
@@ -89,8 +90,42 @@ def goal_records(jobs: Iterable[JobState]) -> Mapping[str, GoalRecord]:
     records: dict[str, GoalRecord] = {}
     for goal_id, tasks in by_goal.items():
         task_ids = (task_id for _, state in tasks for task_id in (state.task.task_id, *state.task.continues))
-        records |= dict.fromkeys(task_ids, GoalRecord(goal_id, tasks))
+        ordered = in_order_of_work(tasks, lambda task: [task.state.task])
+        records |= dict.fromkeys(task_ids, GoalRecord(goal_id, ordered))
     return records
+
+
+def in_order_of_work[Part](parts: Iterable[Part], tasks_of: Callable[[Part], Sequence[Task]]) -> list[Part]:
+    """Return the parts of one goal, which are given in the order of their jobs, in the order of their work.
+
+    The two differ if jobs overlap. Suppose that job 2 lands a goal and ends. Job 1 still runs, moves the
+    result to a new workspace, and carries that goal. Then the task of job 1 is the goal's last one.
+    """
+
+    def builds_on(later: Part, earlier: Part) -> bool:
+        return any(
+            before.task_id in task.continues or before.workspace in left_workspaces([task])
+            for task in tasks_of(later)
+            for before in tasks_of(earlier)
+        )
+
+    ordered: list[Part] = []
+    for part in parts:
+        place = len(ordered)
+        for index in reversed(range(len(ordered))):
+            if builds_on(part, ordered[index]):
+                break
+            if builds_on(ordered[index], part):
+                place = index
+        ordered.insert(place, part)
+    return ordered
+
+
+def left_workspaces(tasks: Iterable[Task]) -> set[str]:
+    """Return the workspaces out of which these tasks carry work into another one."""
+    return {
+        task.carried.workspace for task in tasks if task.carried and task.carried.workspace != task.workspace
+    }
 
 
 def repeated_goals(jobs: Iterable[JobState]) -> Mapping[str, str]:

@@ -106,17 +106,22 @@ class BranchResult:
         return self.views[-1].job
 
     @cached_property
+    def present_workspace(self) -> str:
+        """The workspace of the latest job, unless an older job has moved the result on from there."""
+        name = self.job.spec.workspace if self.job.spec else ""
+        return self.newest_workspace(name) if self.job.imported else name
+
+    @cached_property
     def goals(self) -> Sequence[GoalView]:
         """The goals that every front end lists and counts."""
         return [*self.applied_earlier, *self.present_goals]
 
     @cached_property
     def present_goals(self) -> Sequence[GoalView]:
-        """The goals that are pending, and the others that have shared the latest workspace."""
-        latest = self.job.spec.workspace if self.job.spec else ""
+        """The goals that are pending, and the others that have shared the present workspace."""
 
         def is_shown(goal: GoalView) -> bool:
-            is_recent = goal.workspace == latest or goal.jobs[-1] is self.job
+            is_recent = goal.workspace == self.present_workspace or goal.jobs[-1] is self.job
             return is_recent or goal.status.is_pending or goal.awaits_apply
 
         # An update leaves a dropped goal behind, but its job's cost still counts, and it may be restored.
@@ -284,10 +289,14 @@ class BranchResult:
 
     @cached_property
     def result_job(self) -> JobState:
-        """The job that stands for the result: the latest one that is open or has work to apply."""
+        """The job that stands for the result: the latest one that is open or has work to apply.
+
+        If there is none, it is the latest one in the present workspace.
+        """
         waiting = {goal.jobs[-1].job_id for goal in self._on_result_branch}
         jobs = [view.job for view in reversed(self.main_part.views)]
-        return next((job for job in jobs if not job.ended or job.job_id in waiting), self.job)
+        present = (job for job in jobs if job.spec and job.spec.workspace == self.present_workspace)
+        return next((job for job in jobs if not job.ended or job.job_id in waiting), next(present, self.job))
 
     @property
     def needs_id(self) -> bool:
@@ -441,10 +450,18 @@ class BranchResult:
 
     def newest_workspace(self, name: str) -> str:
         """Return the workspace into which the pending work of another one is carried, or else that one."""
-        for ledger in self.workspaces.values():
-            if ledger.view.base.carried_by and ledger.view.base.follows == name:
-                name = ledger.view.name
+        while name in self._successors:
+            name = self._successors[name]
         return name
+
+    @cached_property
+    def _successors(self) -> Mapping[str, str]:
+        views = reversed([ledger.view for ledger in self.workspaces.values()])
+        return {view.base.follows: view.name for view in views if view.base.carried_by and view.base.follows}
+
+    def has_left(self, name: str) -> bool:
+        """Return whether a newer workspace has replaced this one, and has received all its pending goals."""
+        return name in self._successors and all(goal.workspace != name for goal in self.to_apply)
 
     def find_goal(self, goal_id: str) -> GoalView | None:
         """Return a goal, also by the id that it had before it was typed again in a later job."""

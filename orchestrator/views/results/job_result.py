@@ -38,7 +38,7 @@ from codeconvoy.workers.git.rebase.versions import Version
 from codeconvoy.workers.job_projection.job_search import family_of, jobs_around
 from codeconvoy.workers.merge.object_store import CONTEXT_LINES, ObjectStore, object_store
 from codeconvoy.workers.result.file_versions import FileSides, sides_of
-from codeconvoy.workers.result.goals import agents_of_changes, latest_tasks
+from codeconvoy.workers.result.goals import agents_of_changes, latest_tasks, left_workspaces
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, WorkspaceView
@@ -124,7 +124,9 @@ class JobChanges:
     @property
     def awaits_choice(self) -> bool:
         """Whether the files still have a dropped goal, or lack a restored one."""
-        return self.workspace is not None and bool(ResultLedger(self.workspace, self.changes).unsettled)
+        if self.workspace is None or (self.inbox and self.inbox.has_left(self.workspace.name)):
+            return False
+        return bool(ResultLedger(self.workspace, self.changes).unsettled)
 
     @property
     def not_carried(self) -> str:
@@ -194,7 +196,7 @@ async def read_job_changes(fleet: Fleet, job: JobState, inbox: BranchInbox | Non
     retry = latest_retry(changes.latest, jobs)
     if not changes.own and retry is not changes.latest:
         changes = await _read_changes(fleet, retry, jobs)
-    if inbox is None and changes.latest.ended and any(changes.unfinished_jobs()):
+    if inbox is None and changes.latest.ended and (changes.awaits_choice or any(changes.unfinished_jobs())):
         inbox = await read_ended_result(fleet, changes.latest)
     return replace(changes, inbox=inbox)
 
@@ -223,7 +225,9 @@ async def read_goal_changes(fleet: Fleet, job: JobState, state: TaskState) -> Jo
         return replace(changes, goal=[other for relative in changes.jobs for other in goal_in(relative)])
 
     holder = current_job(job, jobs, state.task.goal_id)
-    later = (other for other in jobs if other.submitted_at > holder.submitted_at and goal_in(other))
+    left = left_workspaces(other.task for other in goal_in(holder))
+    newer = (other for other in jobs if other.submitted_at > holder.submitted_at and goal_in(other))
+    later = (other for other in newer if other.spec and other.spec.workspace not in left)
     for member in (*sorted(later, key=lambda other: other.submitted_at, reverse=True), holder):
         if (changes := await read(member)).own:
             return changes

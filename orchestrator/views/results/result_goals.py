@@ -27,7 +27,7 @@ from codeconvoy.schemas.parts.pull_records import PullStage
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.text.excerpts import first_names
 from codeconvoy.workers.result.carrying import carried_files
-from codeconvoy.workers.result.goals import repeated_goals
+from codeconvoy.workers.result.goals import in_order_of_work, repeated_goals
 from codeconvoy.workers.result.ledger import ChangeState, ResultLedger
 from codeconvoy.workers.result.resets import taken_out
 from codeconvoy.workers.result.taken_back import find_taken_back, leaves_nothing
@@ -81,7 +81,10 @@ def _attempts_by_goal(views: Sequence[JobView]) -> Sequence[Sequence[GoalView]]:
                 groups[f"{job.job_id}/{index}"] = [goal]
                 if is_left:
                     unstarted.setdefault(goal.title, []).append(f"{job.job_id}/{index}")
-    return list(groups.values())
+    return [
+        in_order_of_work(attempts, lambda goal: [task.state.task for task in (*goal.authors, *goal.helpers)])
+        for attempts in groups.values()
+    ]
 
 
 def _follow(
@@ -127,7 +130,7 @@ def _last_changes(
     attempts: Sequence[GoalView], workspaces: Mapping[str, ResultLedger]
 ) -> tuple[ResultLedger | None, Sequence[Change]]:
     """Return the last workspace in which a goal has changes, and these. Earlier ones are superseded."""
-    tasks = [task.state.task for task in _tasks_of(attempts)]
+    tasks = in_order_of_work((task.state.task for task in _tasks_of(attempts)), lambda task: [task])
     names = [name for task in tasks for name in (task.task_id, task.rescue_id)]
     for name in dict.fromkeys(task.workspace for task in reversed(tasks)):
         if (workspace := workspaces.get(name)) is not None:

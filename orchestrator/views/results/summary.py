@@ -192,7 +192,9 @@ def summarize_result(inbox: BranchInbox, now: int, earlier: Sequence[GoalView] |
     views = [view for view in inbox.views if view.job.job_id in job_ids]
     last_views = {view.job.spec.workspace: view for view in views if view.job.spec}
     names = last_views.keys() & {goal.workspace for goal in goals if goal.awaits_apply}
-    names |= {name for name, view in last_views.items() if view is views[-1]}
+    for name in (name for name, view in last_views.items() if view is views[-1]):
+        newest = inbox.newest_workspace(name)  # an older job may have moved the result on
+        names.add(newest if newest in last_views else name)
     ledgers = {name: ledger for name, ledger in inbox.workspaces.items() if name in names}
     latest = [
         with_branch(last_views[name], one.view.published, one.view.gate) for name, one in ledgers.items()

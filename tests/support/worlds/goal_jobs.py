@@ -49,8 +49,11 @@ class _Coder:
     handlers: Any
     rounds: list[Task]
     pause: asyncio.Lock
+    held: Mapping[str, asyncio.Event]
 
     async def execute(self, task: Task) -> Proposed:
+        if task.goal in self.held:
+            await self.held[task.goal].wait()
         async with self.pause:
             workspaces = self.handlers.workspaces
         if task.awaits_preflight:
@@ -104,6 +107,8 @@ class _GoalFleet(MemoryFleet):
     rounds: list[Task] = field(default_factory=list)
     pause: asyncio.Lock = field(default_factory=asyncio.Lock)
     """No agent begins a round while a test holds it."""
+    held: dict[str, asyncio.Event] = field(default_factory=dict)
+    """The agent of each of these goals waits for its event, while the others work."""
 
     @property
     def roles(self) -> Mapping[str, Role]:
@@ -113,7 +118,7 @@ class _GoalFleet(MemoryFleet):
         if role != ROLE:
             return super()._handler(role)
         handlers = self.handlers(f"{role}/1")
-        return handlers.for_executor(_Coder(self.agents[role], handlers, self.rounds, self.pause))
+        return handlers.for_executor(_Coder(self.agents[role], handlers, self.rounds, self.pause, self.held))
 
 
 class GoalJobs:

@@ -1,5 +1,6 @@
 """Each fact has one answer: the front ends show the same goals, statuses and counts after any history."""
 
+import asyncio
 import html
 import io
 import random
@@ -12,6 +13,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from msgspec import structs
 
+from codeconvoy.orchestrator.actions.applying.diff import read_diff
 from codeconvoy.orchestrator.actions.continuing.retry import retry, retry_task
 from codeconvoy.orchestrator.client import AsyncClient
 from codeconvoy.orchestrator.client.steering import Steering
@@ -28,11 +30,12 @@ from codeconvoy.orchestrator.views.jobs.goals import GoalStatus
 from codeconvoy.orchestrator.views.jobs.job_report import report_of
 from codeconvoy.orchestrator.views.needs_person.attention import find_attention
 from codeconvoy.orchestrator.views.results.inbox import goals_now, read_inbox, status_now
-from codeconvoy.orchestrator.views.results.summary import summarize_job, summarize_result
+from codeconvoy.orchestrator.views.results.summary import CheckVerdict, summarize_job, summarize_result
 from codeconvoy.orchestrator.views.titles import relation_of
 from codeconvoy.schemas.errors import AgentError, BadInput
 from codeconvoy.schemas.parts.reports import AgentReport
 from codeconvoy.schemas.results import Asked
+from codeconvoy.workers.runtime.projection.workspace_index import place_of
 from tests.support.fakes.host_sandbox import run_checks_on_host
 from tests.support.samples.git_repos import commit, git, repository
 from tests.support.samples.summaries import named_rows, status_screen
@@ -42,7 +45,7 @@ from tests.support.worlds.goal_jobs import goal_ids, goal_jobs
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
-STEPS = 8
+STEPS = 9
 NAMES = {
     "ready": ("ready", {"landed"}),
     "applied": ("applied", {"landed"}),
@@ -57,9 +60,9 @@ NAMES = {
 
 
 def agent(task, request, files):
-    """The first word of a new goal decides how it ends. A retry or a message finishes it."""
+    """The first word of a new goal decides how it ends. A retry finishes it, and so do most messages."""
     kind = "" if task.continues else task.goal.split()[0]
-    if kind == "fail":
+    if kind == "fail" or request == "fail now":
         raise AgentError("too hard")
     if kind == "ask":
         return Asked(question="Which one?")
@@ -104,6 +107,28 @@ def run_and_stop(jobs, *goals, stops_job=False):
     return jobs.wait(jobs.memory.end_of(job_id))
 
 
+def overlap(jobs, older, meanwhile, *, stops=False):
+    """Drop and restore the first goal of a job that outlives those of `meanwhile`. Return the older job."""
+    slow = f"slow {older[0]}"
+    release = jobs.memory.held[slow] = asyncio.Event()
+    job_id = jobs.submit(jobs.spec(*older, slow))
+
+    async def read_landed():
+        job = await jobs.fleet.jobs().job(job_id)
+        return job and job.tally.changes >= len(older) and job
+
+    ids = goal_ids(jobs.wait(jobs.memory.until(read_landed)))
+    meanwhile()
+    jobs.undo(ids[older[0]])
+    steering = Steering(jobs.fleet, Settings(cache=jobs.fleet.cache), lambda note: None)
+    go_on(jobs, steering.retry(ids[older[0]]))
+    if stops:
+        jobs.wait(steering.cancel_with_upkeep(ids[slow], "", waits=False))
+        jobs.wait(jobs.memory.settle())
+    release.set()
+    return jobs.wait(jobs.memory.end_of(job_id))
+
+
 def go_on(jobs, continuation):
     successor = jobs.wait(continuation).successor
     return successor and jobs.finish(successor)
@@ -143,6 +168,22 @@ def assert_one_answer(jobs):
             assert (for_agents[short]["state"], for_agents[short]["detail"]) == (name, goal.phrase)
     for view in inbox.views:
         assert_job_is_a_filter(inbox, view)
+    assert_present_workspace(inbox)
+
+
+def assert_present_workspace(inbox):
+    """Compare the result with its last workspace, whose number is the highest."""
+    last = inbox.workspaces[max(inbox.workspaces, key=place_of)]
+    assert {inbox.newest_workspace(name) for name in (last.view.name, inbox.job.spec.workspace)} == {
+        last.view.name
+    }
+    tasks = (task.state.task for goal in inbox.history for task in goal.all_authors)
+    landed = {task.goal_id for task in tasks if any(map(last.kept_paths, last.by_task.get(task.task_id, ())))}
+    for goal in map(inbox.find_goal, landed):
+        assert (goal.workspace, goal in inbox.goals) == (last.view.name, True), goal.title
+    if not inbox.to_update and not last.unsettled and inbox.to_apply:
+        assert inbox.result_branch == last.view.base.branch
+        assert summarize_result(inbox, 0).check is not None
 
 
 def assert_job_is_a_filter(inbox, view):
@@ -185,7 +226,12 @@ def test_all_front_ends_agree_after_any_history(jobs, seed):
         jobs.restart()
         assert inbox_json(inbox_of(jobs)) == before
 
+    def overlap_with_newer(_):
+        older = [f"add {chance.randrange(10**6)}" for _ in range(2)]
+        overlap(jobs, older, lambda: jobs.run(*new_goals()), stops=chance.random() < 0.5)
+
     actions = {
+        "overlap": overlap_with_newer,
         "run": lambda _: jobs.run(*new_goals()),
         "stop": lambda _: run_and_stop(jobs, *new_goals(), stops_job=chance.random() < 0.3),
         "follow up": lambda goal: jobs.tell(goal.goal_id, "more"),
@@ -203,6 +249,66 @@ def test_all_front_ends_agree_after_any_history(jobs, seed):
         with suppress(BadInput):  # such as the retry of a goal that is done
             actions[name](goal)
         assert_one_answer(jobs)
+
+
+@pytest.mark.parametrize("newer", ["fail c", "add c"])
+@pytest.mark.parametrize("then", ["apply", "apply the newer job", "run", "follow up", "update", "drop"])
+def test_an_older_job_moves_the_result_after_a_newer_one_has_ended(jobs, newer, then):
+    older = overlap(jobs, ["add a", "add b"], lambda: jobs.run(newer))
+    inbox = inbox_of(jobs)
+    kept = {"add a", "add b", "slow add a", newer} - {"fail c"}
+    assert inbox.job.spec.workspace != older.spec.workspace
+    assert {goal.title: goal.workspace for goal in inbox.to_apply} == dict.fromkeys(
+        kept, older.spec.workspace
+    )
+    assert (inbox.holding_branches, inbox.to_update) == ([older.published.branch], [])
+    assert summarize_result(inbox, 0).check is CheckVerdict.PASSED
+    for wanted in (None, older.job_id, inbox.job.job_id):
+        assert "restored" not in str(jobs.wait(read_diff(jobs.fleet, wanted, jobs.repo)).notes)
+    assert jobs.update(inbox.job) is None
+    goal_id = goal_ids(inbox.job)[newer]
+    if then == "run":
+        assert jobs.run("add d").spec.workspace == older.spec.workspace
+        kept.add("add d")
+    elif then == "follow up":
+        assert jobs.tell(goal_id, "more").spec.workspace == older.spec.workspace
+        kept.add(newer)
+    elif then == "update":
+        commit(jobs.repo, {"add_b": b"mine\n"})
+        jobs.update(inbox.job)
+    elif then == "drop":
+        jobs.undo(goal_id)
+        kept.discard(newer)
+    assert_one_answer(jobs)
+    branch = inbox_of(jobs).result_branch
+    jobs.apply(inbox.job.job_id if (then, newer) == ("apply the newer job", "add c") else None)
+    assert set(git(jobs.repo, "ls-files").split()) == {"base", *map(path_of, kept)}
+    inbox = inbox_of(jobs)
+    assert {goal.title for goal in inbox.goals if goal.status is GoalStatus.APPLIED} == kept
+    assert (inbox.result_branch, summarize_result(inbox, 0).check) == (branch, CheckVerdict.PASSED)
+    assert_one_answer(jobs)
+
+
+@pytest.mark.parametrize("newer", ["fails", "moves the result", "has a stopped follow-up"])
+def test_the_next_job_keeps_all_goals_that_an_older_job_has_moved(jobs, newer):
+    def meanwhile():
+        if newer == "moves the result":
+            git(jobs.repo, "commit", "--amend", "--message", "amended")
+        job = jobs.run("add c", "fail d")
+        if newer == "has a stopped follow-up":
+            jobs.tell(goal_ids(job)["add c"], "fail now")
+
+    older = overlap(jobs, ["add a", "add b"], meanwhile, stops=True)
+    inbox = inbox_of(jobs)
+    assert (inbox.holding_branches, inbox.to_update) == ([older.published.branch], [])
+    assert_one_answer(jobs)
+    for view in inbox.views:
+        assert "add_c" in jobs.wait(read_diff(jobs.fleet, view.job.job_id, jobs.repo)).files
+    assert jobs.run("add e").spec.workspace == older.spec.workspace
+    assert_one_answer(jobs)
+    jobs.apply()
+    assert git(jobs.repo, "ls-files").split() == ["add_a", "add_b", "add_c", "add_e", "base"]
+    assert_one_answer(jobs)
 
 
 def end_of_screen(jobs, job, monkeypatch, capsys):

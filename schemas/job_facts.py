@@ -131,6 +131,8 @@ class JobSubmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
     """See `Switches.waits_for_checks`. False in records from before that rule."""
     returns_resolutions: bool = False
     """See `Switches.returns_resolutions`. False in records from before that rule."""
+    words_last_check: bool = False
+    """See `Switches.words_last_check`. False in records from before that rule."""
 
 
 class CancelRequested(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CancelRequested"):

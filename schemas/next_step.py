@@ -71,7 +71,7 @@ class NextStep:
     refusal: str = ""
     """Why `convoy apply` has refused the result as it is now, if it has. It may quote a check's output."""
     goal: str = ""
-    """The title of the goal whose id is in the command, if any."""
+    """The title of the goal whose id is in the command. Among several jobs: of the job's stopped goal."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -79,7 +79,7 @@ class ResultFacts:
     """All that the table reads. Names and ids are words of a shell command, and empty if there is none."""
 
     titles: Mapping[str, str] = field(default_factory=dict)
-    """The title of each goal, by its id."""
+    """The title of each goal, by its id. A stopped job may have that of its stopped goal."""
 
     # Requests for a person
     asking_goal: str = ""
@@ -302,6 +302,14 @@ _TABLE = (*_OPEN_WORK, *_STOPPED_WORK, *_FINISHED_WORK)
 
 def decide_step(facts: ResultFacts, audience: Audience = TERMINAL) -> NextStep:
     return next(_steps(_TABLE, facts, audience))
+
+
+def apply_instead(facts: ResultFacts, audience: Audience) -> str:
+    """Return the command that applies the ready goals, if only stopped work comes before it in the table."""
+    if facts.open_job or facts.lacks_carried_goals or facts.is_unpublished or not facts.has_work_left:
+        return ""
+    step = next(_steps(_FINISHED_WORK, facts, audience))
+    return step.command if step.kind is StepKind.APPLY and not step.before else ""
 
 
 def choose_most_urgent(targets: Collection[ResultFacts]) -> ResultFacts:

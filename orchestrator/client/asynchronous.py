@@ -27,7 +27,7 @@ from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job
 from codeconvoy.orchestrator.views.needs_person.person_requests import awaits_person
 from codeconvoy.orchestrator.views.results.inbox import read_with_results
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
-from codeconvoy.orchestrator.views.results.job_step import read_ended_result, step_of
+from codeconvoy.orchestrator.views.results.job_step import read_ended_result, read_result, step_of
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.options.table import JobOptions
 from codeconvoy.schemas.parts.attachments import Attachable
@@ -98,7 +98,8 @@ class AsyncClient:
         async with self._control.visit() as visit:
             fleet = visit.fleet
             view = await read_job_view(fleet, await find_job(fleet.jobs(), job))
-            return await self._report(fleet, view, has_workers=not is_idle(view.job, visit.grant))
+            has_workers = not is_idle(view.job, visit.grant)
+            return await self._report(fleet, view, has_workers=has_workers, is_last=True)
 
     async def wait(self, job: str, timeout: float | None = None) -> JobReport:
         """Wait until a job ends or newly needs a person, at most `timeout` seconds. Return its state.
@@ -210,13 +211,17 @@ class AsyncClient:
     async def _steer(self, steer: Steer) -> str:
         return (await self._control.steer(steer)).job_id
 
-    async def _report(self, fleet: Fleet, view: JobView, *, has_workers: bool = True) -> JobReport:
+    async def _report(
+        self, fleet: Fleet, view: JobView, *, has_workers: bool = True, is_last: bool = False
+    ) -> JobReport:
+        """Report a job. Reading its result runs git, so an open job's is read only if no report follows."""
         staffed = view
         if fleet.is_standing and not view.job.ended:
             with suppress(RedisError):  # a wait outlasts an outage
                 staffed = await with_absent_roles(fleet, view)
-        inbox = await read_ended_result(fleet, view.job, self._directory)
-        return report_of(view, fleet.now(), step_of(staffed, inbox, has_workers=has_workers), inbox)
+        inbox = await (read_result if is_last else read_ended_result)(fleet, view.job, self._directory)
+        step = step_of(staffed, inbox if view.job.ended else None, has_workers=has_workers)
+        return report_of(view, fleet.now(), step, inbox)
 
     async def _reports(self, wanted: str, seconds: float | None = None) -> AsyncGenerator[JobReport]:
         """Yield a job, and again after each change, until it has ended or the time has passed."""

@@ -147,9 +147,10 @@ class Steering:
                 )
             if await take_back_drop(self.fleet, job, state):
                 self.on_note(f"Goal {state.task.goal_id[:SHORT_ID]} is no longer dropped")
-                if (await self._latest_author(job, state)).status is TaskStatus.DONE:
+                if (restored := await self._latest_author(job, state)).status is TaskStatus.DONE:
                     # A running job carries the goal before it ends.
-                    return replace(await update(self.fleet, job, budget), is_ending=False)
+                    updated = await update(self.fleet, job, budget)
+                    return replace(updated, state=restored, is_ending=False, is_restored=True)
             author = await self._hand_back(await self._latest_author(job, state))
             if author is not None and author.status is TaskStatus.DONE:  # only a message starts another round
                 return await self._after_end(

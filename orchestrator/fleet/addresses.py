@@ -69,6 +69,11 @@ def is_on_demand(settings: Settings) -> bool:
     return not settings.names_fleet and is_locked(settings.data / ON_DEMAND_LOCK)
 
 
+def was_stopped(settings: Settings) -> bool:
+    """Return whether the local fleet that a command has used has shut down. A killed one leaves its file."""
+    return not settings.redis and not (settings.data / FLEET_FILE).exists()
+
+
 def is_deployed(settings: Settings) -> bool:
     """Return whether the settings name a fleet other than the one that runs in their directory."""
     if not settings.names_fleet:

@@ -98,6 +98,7 @@ def submitted_job(
         free_roles=free,
         waits_for_checks=True,
         returns_resolutions=True,
+        words_last_check=True,
     )
     return _fact(job_id, submitted, now)
 

@@ -358,7 +358,10 @@ def _on_check_failed(step: Step, state: TaskState, answer: Answer) -> None:
         step.send_again(after_failed_check(state).with_free_round(), check_feedback(answer, is_final=False))
         return
     step.count(failed_checks=1)
-    feedback = check_feedback(answer, is_final=not (step.can_retry(state) or can_escalate(step, state)))
+    is_final = not (step.can_retry(state) or can_escalate(step, state))
+    feedback = check_feedback(answer, is_final=is_final)
+    if is_final and isinstance(feedback, FailsAtGate) and step.job.switches.words_last_check:
+        feedback = FailsAtGate(feedback.cause, feedback.tests, feedback.output, ends_task=True)
     if step.can_retry(state):
         returned = state if answer.misses_quota else after_failed_check(state)
         step.send_again(returned, feedback)

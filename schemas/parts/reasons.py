@@ -46,9 +46,13 @@ class FailsAtGate(_Coded, frozen=True, tag="fails_at_gate"):
     cause: str
     tests: FailedTests | None
     output: str
+    ends_task: bool = False
+    """The text is for the user, in words that are also true if no other change has landed."""
 
     def __str__(self) -> str:
         cause = f" {self.cause}" if self.cause else ""
+        if self.ends_task:
+            return f"the check fails with its edits:{cause}\n{self.output}"
         return f"the check fails once this change is combined with all that has landed:{cause}\n{self.output}"
 
 

@@ -22,6 +22,8 @@ class Continuation:
     """Nothing was done, since `job` is ending."""
     is_repeated: bool = False
     """The task had this message already, so nothing was sent."""
+    is_restored: bool = False
+    """The task's goal was dropped, and only its finished changes come back: its agent does not go on."""
 
     @property
     def job_id(self) -> str:

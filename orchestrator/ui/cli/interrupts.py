@@ -8,6 +8,7 @@ from contextlib import contextmanager, suppress
 import typer
 from redis.exceptions import RedisError
 
+from codeconvoy.orchestrator.fleet.addresses import was_stopped
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.ui.cli.common import print_note
 from codeconvoy.orchestrator.ui.cli.connecting import terminal_control
@@ -30,6 +31,9 @@ def interruptible(job_id: str, then: Interrupted = Interrupted.GOES_ON) -> Itera
         raise
     except (RedisError, Unavailable) as error:
         if isinstance(error, RedisError) or error.service == "Redis":  # the projection's store converts it
+            if was_stopped(terminal_control().settings):
+                _report(Interrupted.STOPPED.describe(job_id))
+                raise typer.Exit(1) from error
             _report(Interrupted.NO_FLEET.describe(job_id))
         raise
 

@@ -22,6 +22,7 @@ class Interrupted(StrEnum):
         "Job {job} is paused, and still waits for you. It goes on when you answer.\n"
         "Answer on the board, or here: {convoy} watch {job}"
     )
+    STOPPED = "The fleet was stopped. See how to go on with job {job}: {convoy} status"
     NO_FLEET = (
         "The fleet has stopped or can't be reached. Watch job {job} again when it runs: {convoy} watch {job}"
     )

@@ -3,7 +3,7 @@
 import asyncio
 import os
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -56,7 +56,7 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import asks_for_ci
 from codeconvoy.orchestrator.views.results.diff_size import with_diff_size
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_result import read_job_diff
-from codeconvoy.orchestrator.views.results.job_step import read_ended_result, step_of
+from codeconvoy.orchestrator.views.results.job_step import read_applied_goals, read_ended_result, step_of
 from codeconvoy.orchestrator.views.results.left_work import draft_commands
 from codeconvoy.orchestrator.views.results.summary import summarize_job, summarize_result
 from codeconvoy.orchestrator.views.tasks.waiting import normal_wait
@@ -137,7 +137,10 @@ async def show_to_end(
     """
     notifier = Notifier(fleet, os.environ)
     console = stdout()
-    async with _live_view(fleet) if has_live_view(output, is_verbose=is_verbose) else nullcontext() as live:
+    has_screen = has_live_view(output, is_verbose=is_verbose)
+    replays_goals = output is Output.TEXT and not (has_screen or is_verbose) and (is_joined or not is_new)
+    applied = await _read_applied(fleet, job_id) if replays_goals else ()
+    async with _live_view(fleet) if has_screen else nullcontext() as live:
 
         def show(before: JobView | None, view: JobView) -> None:
             notifier.update(view.job, is_new=is_new)
@@ -151,7 +154,8 @@ async def show_to_end(
                 lines = _event_lines(
                     before,
                     view,
-                    has_screen=live is not None,
+                    applied,
+                    has_screen=has_screen,
                     is_verbose=is_verbose,
                     is_new=is_new and not is_joined,
                 )
@@ -181,6 +185,11 @@ async def show_to_end(
     has_shown_branch = shows_branch and live is not None and live.has_content.is_set()
     is_brief = live is not None or (bool(ended.planning.turn_count) and not is_verbose)
     return await print_end(fleet, ended, live, has_shown_branch=has_shown_branch, is_brief=is_brief)
+
+
+async def _read_applied(fleet: Fleet, job_id: str) -> Collection[str]:
+    job = await terminal_control().read_through_outage(lambda: fleet.jobs().job(job_id))
+    return await read_applied_goals(fleet, job, Path.cwd())
 
 
 async def print_end(
@@ -301,14 +310,20 @@ def watched_json(view: JobView, inbox: BranchInbox | None) -> dict[str, object]:
 
 
 def _event_lines(
-    before: JobView | None, view: JobView, *, has_screen: bool, is_verbose: bool, is_new: bool
+    before: JobView | None,
+    view: JobView,
+    applied: Collection[str],
+    *,
+    has_screen: bool,
+    is_verbose: bool,
+    is_new: bool,
 ) -> Iterable[str]:
     if has_screen:
         return lasting_notices(before, view)
-    events = verbose_events if is_verbose else everyday_events
+    events = verbose_events(before, view) if is_verbose else everyday_events(before, view, applied)
     # The first view has all that happened before the watch, without the times.
     when = "earlier " if before is None and not is_new else time.strftime("%H:%M:%S")
-    return (f"{when} {line}" for line in events(before, view))
+    return (f"{when} {line}" for line in events)
 
 
 def _has_changed(before: JobView, view: JobView) -> bool:

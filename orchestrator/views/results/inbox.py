@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.fleet.client_records import current_audience, curre
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID
 from codeconvoy.orchestrator.views.jobs.attempts import attempts_of
-from codeconvoy.orchestrator.views.jobs.goals import GoalView
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView
 from codeconvoy.orchestrator.views.jobs.job_view import (
     JobView,
     read_job_view,
@@ -125,7 +125,7 @@ def status_now(view: JobView, inbox: BranchInbox | None) -> str:
     """Return a job's status for people. A retry, a drop or a stopped follow-up may have outdated it."""
     job = view.job
     if inbox is None or not job.ended:
-        return view.status
+        return GoalStatus.PAUSED if inbox and not inbox.has_workers else view.status
     status = next((known for known in inbox.views if known.job.job_id == job.job_id), view).status
     if status == JobStatus.SUCCEEDED:
         is_outdated = any(goal.earlier for goal in inbox.goals_of_job(job.job_id))

@@ -136,8 +136,9 @@ class JobChanges:
     def _describe_unfinished(self, job: JobState) -> str:
         facts = self.inbox.facts_left_by(job) if self.inbox else facts_of_ended(job)
         step = decide_step(facts, current_audience())
-        cause = "a goal was stopped" if job.status is JobStatus.SUCCEEDED else job.status
-        note = f"Job {job.job_id[:SHORT_ID]} has not finished its work ({cause})"
+        note = f"Job {job.job_id[:SHORT_ID]} has not finished its work ({job.status})"
+        if job.status is JobStatus.SUCCEEDED:
+            note = f"A goal of job {job.job_id[:SHORT_ID]} was stopped, and can be continued"
         if step.goal:
             note += f". For “{step.goal}”"
         if step.before:

@@ -7,6 +7,7 @@ from pathlib import Path
 from redis.exceptions import RedisError
 
 from codeconvoy.orchestrator.fleet.fleet import Fleet
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox, lone_result, read_inbox_of
 from codeconvoy.schemas.errors import ConvoyError
@@ -17,12 +18,15 @@ logger = logging.getLogger(__name__)
 
 
 async def read_ended_result(fleet: Fleet, job: JobState, directory: Path | None = None) -> BranchInbox | None:
-    """Return the result of a job; None if the job is open, has no result, or that can't be read now.
+    """Return what `read_result` does, but None if the job is open."""
+    return await read_result(fleet, job, directory) if job.ended else None
+
+
+async def read_result(fleet: Fleet, job: JobState, directory: Path | None = None) -> BranchInbox | None:
+    """Return the result of a job; None if the job has no result, or that can't be read now.
 
     `directory` is where the user is. Without it, the commands of the result name their jobs.
     """
-    if not job.ended:
-        return None
     try:
         inbox = await read_inbox_of(fleet, job, directory)
     except (ConvoyError, RedisError) as error:  # the job's own report is still right
@@ -31,6 +35,12 @@ async def read_ended_result(fleet: Fleet, job: JobState, directory: Path | None 
     if inbox is not None and directory is None:
         return replace(inbox, is_current=False)
     return inbox
+
+
+async def read_applied_goals(fleet: Fleet, job: JobState | None, directory: Path | None = None) -> set[str]:
+    """Return the ids of the applied goals of a job's result. A user can apply goals while their job runs."""
+    inbox = await read_result(fleet, job, directory) if job and job.tally.changes else None
+    return {goal.goal_id for goal in inbox.history if goal.status is GoalStatus.APPLIED} if inbox else set()
 
 
 def step_of(view: JobView, inbox: BranchInbox | None, *, has_workers: bool = True) -> NextStep:

@@ -25,14 +25,22 @@ from codeconvoy.schemas.text.advice import qualify_group
 
 def facts_of(result: BranchResult) -> ResultFacts:
     facts = _with_finished_work(_with_open_work(_stopped_work(result), result), result)
+    titles = {goal.goal_id[:SHORT_ID]: short_goal(goal.title) for goal in result.goals}
     return replace(
         facts,
-        titles={goal.goal_id[:SHORT_ID]: short_goal(goal.title) for goal in result.goals},
+        titles=titles | _name_stopped_job(facts.stopped_job, result),
         is_current=not result.needs_id,
         is_local=result.is_local,
         other_worktree=shlex.quote(str(result.other_worktree)) if result.other_worktree else "",
         other_branch=shlex.quote(result.branch) if result.needs_switch else "",
     )
+
+
+def _name_stopped_job(short_id: str, result: BranchResult) -> dict[str, str]:
+    """Name a job by its first stopped goal, if the summaries of other jobs also advise its retry."""
+    own = [goal for goal in result.goals if goal.job.job_id[:SHORT_ID] == short_id]
+    stopped = next((goal for goal in own if goal.status.is_stuck), None)
+    return {short_id: short_goal(stopped.title)} if stopped and len(own) < len(result.goals) else {}
 
 
 def _with_open_work(facts: ResultFacts, result: BranchResult) -> ResultFacts:

@@ -70,6 +70,7 @@ def on_submitted(step: Step, fact: JobSubmitted, timestamp: int) -> None:
             free_roles=fact.free_roles,
             waits_for_checks=fact.waits_for_checks,
             returns_resolutions=fact.returns_resolutions,
+            words_last_check=fact.words_last_check,
         ),
         notes=spec.retry.notes,
         gate=GateUse(is_wanted=fact.may_use_gate and wants_gate(spec)),

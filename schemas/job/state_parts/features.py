@@ -92,6 +92,8 @@ class Switches(Part, frozen=True, kw_only=True):
     """A check that makes progress may outlast the default time limits. The rules are in `long_checks`."""
     returns_resolutions: bool = False
     """A person's resolution that fails the check returns to that person, and not to the agent."""
+    words_last_check: bool = False
+    """The reason of a task that fails at the gate mentions no landed work, since there may be none."""
 
 
 class SubmissionState(Part, frozen=True, kw_only=True):

@@ -108,9 +108,8 @@ def failure_of(preset: Preset, ended: Ended) -> AgentError | None:
     if not has_ended:
         if path := _missing_argument(preset, ended.errors):
             reason = f"the sandbox has no {path!r}. Add it to the worker's CONVOY_SANDBOX_PATHS\n{reason}"
-        return AgentError(
-            f"{title} ended with {describe_status(ended.exit_code)}: {reason or 'no reason'}", retryable=True
-        )
+        reason = reason or ("it printed nothing" if preset.events is None else "it printed no error")
+        return AgentError(f"{title} ended with {describe_status(ended.exit_code)}: {reason}", retryable=True)
     return None
 
 

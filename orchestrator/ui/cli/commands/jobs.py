@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Annotated
 
 import typer
@@ -89,6 +90,7 @@ def jobs(
     ```
     """
     labels = {parse_label(text) for text in label or ()}
+    has_workers = terminal_control().is_working  # reading the jobs may start a fleet
 
     async def work(fleet: Fleet) -> None:
         summaries = await fleet.jobs().summaries()
@@ -112,6 +114,11 @@ def jobs(
                 ]
             )
             return
+        if not has_workers:
+            listed = [
+                (view, replace(inbox, has_workers=False) if inbox and not view.job.ended else inbox)
+                for view, inbox in listed
+            ]
         _print_jobs(listed, summaries)
         if len(shown) < len(matching):
             print_note(f"These are {len(shown):,} of {len(matching):,} jobs. `-o json` lists all")

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from rich.text import Text
 
+from codeconvoy.orchestrator.fleet.client_records import current_audience
 from codeconvoy.orchestrator.fleet.wording import SHORT_ID, counted
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line
 from codeconvoy.orchestrator.ui.cli.terminal.cells import count_rows, fitted, named_row, one_line
@@ -22,10 +23,11 @@ from codeconvoy.orchestrator.views.results.summary import Summary
 from codeconvoy.orchestrator.views.tasks.waiting import job_delays
 from codeconvoy.orchestrator.views.titles import quoted_titles
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.schemas.next_step import NextStep
+from codeconvoy.schemas.next_step import NextStep, apply_instead
 from codeconvoy.schemas.pull_request.record import PullRecord
 
 OTHERS_SHOWN = 5
+_AT_WORK = (GoalStatus.WORKING, GoalStatus.SENT_BACK, GoalStatus.BEING_CHECKED)
 _RESTORE_ROWS = 3
 
 
@@ -34,6 +36,8 @@ def inbox_lines(
 ) -> list[Text]:
     """Return the summary of a result, what its agents ask, and the next command. A pipe has no `height`."""
     kept = [goal for goal in summary.goals if goal.status is not GoalStatus.DROPPED]
+    if inbox.is_idle:
+        kept = [goal.with_status(GoalStatus.PAUSED) if goal.status in _AT_WORK else goal for goal in kept]
     summary = replace(summary, goals=kept)
     rows = [named_row(name, value) for name, value in _rows(inbox, now)]
     can_review = can_review and bool(inbox.kept_goals)
@@ -79,7 +83,7 @@ def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
     if inbox.problem:
         yield "problem", one_line(inbox.problem)
     if inbox.is_idle:
-        yield "problem", "no fleet works on it"
+        yield "paused", "no fleet works on it"
     for pull in inbox.pulls:
         yield "pr", one_line(pull.url)
         yield "", one_line(pull.describe(now))
@@ -94,6 +98,8 @@ def _rows(inbox: BranchInbox, now: int) -> Iterator[tuple[str, str]]:
     if inbox.main_part is not inbox and inbox.left_out:
         yield "note", one_line(inbox.left_out)
     yield from next_rows(inbox)
+    if command := apply_instead(inbox.facts, current_audience()):
+        yield "or", f"{command}, to take what is ready"
 
 
 def _dropped_rows(inbox: BranchInbox) -> Iterator[tuple[str, str]]:
@@ -113,7 +119,7 @@ def _job_rows(view: JobView, inbox: BranchInbox, now: int) -> Iterator[tuple[str
     if status_now(view, inbox) in (JobStatus.SUCCEEDED, ENDED) and view.campaign is None:
         return  # the verdict has it all
     parts = (
-        f"{view.job.job_id[:SHORT_ID]} {view.status}",
+        f"{view.job.job_id[:SHORT_ID]} {status_now(view, inbox)}",
         count_line(campaign) if (campaign := view.campaign) else "",
         spending(view),
     )

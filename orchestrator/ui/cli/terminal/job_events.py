@@ -1,6 +1,6 @@
 """Formats what has happened to a job between two views of it, as lines."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from codeconvoy.orchestrator.fleet.wording import counted, duration, plain, short_line
 from codeconvoy.orchestrator.ui.cli.terminal.campaign import count_line, outlook
@@ -12,10 +12,9 @@ from codeconvoy.orchestrator.ui.cli.terminal.plans import plan_notices
 from codeconvoy.orchestrator.ui.cli.terminal.tasks import spec_line
 from codeconvoy.orchestrator.views.jobs.attempts import BEING_UPDATED, uncarried_goals
 from codeconvoy.orchestrator.views.jobs.gate import describe_passing
-from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView, progress
+from codeconvoy.orchestrator.views.jobs.goals import GoalStatus, GoalView
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.jobs.plan import describe_planner
-from codeconvoy.orchestrator.views.pull_requests.pull_status import status_with_ci
 from codeconvoy.orchestrator.views.results.inbox import goals_now
 from codeconvoy.orchestrator.views.tasks.task_view import TaskView
 from codeconvoy.orchestrator.views.tasks.timeline import was_sent_back
@@ -87,8 +86,11 @@ def lasting_notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
             yield f"assumed: {short_line(reason)}"
 
 
-def everyday_events(before: JobView | None, view: JobView) -> Iterator[str]:
-    """Yield the lines that replace the screen in a pipe: one for each new state of a goal."""
+def everyday_events(before: JobView | None, view: JobView, applied: Collection[str] = ()) -> Iterator[str]:
+    """Yield the lines that replace the screen in a pipe: one for each new state of a goal.
+
+    `applied` has the ids of the goals that the user had applied before the first view.
+    """
     yield from notices(before, view)
     known = {goal.goal_id: _milestone(goal) for goal in _list_goals(before)} if before else {}
     for goal in _list_goals(view):
@@ -96,7 +98,8 @@ def everyday_events(before: JobView | None, view: JobView) -> Iterator[str]:
             continue
         if goal.task_id and _milestone(goal) not in ("", known.get(goal.goal_id)):
             edited = f"{counted(files, 'file')} edited, " if (files := _files_edited(goal)) else ""
-            reason = short_line(one_line(goal.phrase))
+            is_applied = before is None and goal.goal_id in applied
+            reason = GoalStatus.APPLIED if is_applied else short_line(one_line(goal.phrase))
             yield f"{goal.goal_id[:ID_CHARS]} {one_line(short_goal(goal.title))} · {edited}{reason}"
     yield from _delays(before.job if before else None, view.job, of_goals=False)
     yield from _new_requests(before, view)
@@ -171,8 +174,9 @@ def _new_requests(before: JobView | None, view: JobView) -> Iterator[str]:
 
 def _job_end(before: JobView | None, view: JobView) -> Iterator[str]:
     if (job := view.job).status is not (before.job.status if before else JobStatus.RUNNING):
-        reason = reason_of(job, progress(goals_now(view))) if job.reason else ""
-        yield f"job {status_with_ci(job, view.pull)}" + (f": {short_line(reason)}" if reason else "")
+        # The summary below counts the goals. Only it knows which of them the user has applied.
+        reason = reason_of(job, count="") if job.reason else ""
+        yield f"job {view.status}" + (f": {short_line(reason)}" if reason else "")
 
 
 def verbose_events(before: JobView | None, view: JobView) -> Iterator[str]:

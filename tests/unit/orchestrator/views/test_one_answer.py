@@ -4,7 +4,7 @@ import html
 import io
 import random
 import re
-from contextlib import redirect_stdout, suppress
+from contextlib import contextmanager, nullcontext, redirect_stdout, suppress
 from dataclasses import replace
 from functools import cache
 from unittest.mock import AsyncMock, Mock
@@ -14,6 +14,7 @@ from msgspec import structs
 
 from codeconvoy.orchestrator.actions.continuing.retry import retry, retry_task
 from codeconvoy.orchestrator.client import AsyncClient
+from codeconvoy.orchestrator.client.control import FleetVisit, JobControl
 from codeconvoy.orchestrator.client.steering import Steering
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.orchestrator.ui.board.pages import result as result_page
@@ -21,13 +22,18 @@ from codeconvoy.orchestrator.ui.board.pages import task as task_page
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.ui.cli import watching
 from codeconvoy.orchestrator.ui.cli.commands import jobs as jobs_command
+from codeconvoy.orchestrator.ui.cli.commands import retry as retry_command
+from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
 from codeconvoy.orchestrator.ui.cli.terminal.screen import branch_screen
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
 from codeconvoy.orchestrator.views.jobs.as_json import goal_json, inbox_json, job_json
 from codeconvoy.orchestrator.views.jobs.goals import GoalStatus
 from codeconvoy.orchestrator.views.jobs.job_report import report_of
+from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.needs_person.attention import find_attention
 from codeconvoy.orchestrator.views.results.inbox import goals_now, read_inbox, status_now
+from codeconvoy.orchestrator.views.results.job_result import read_job_changes
+from codeconvoy.orchestrator.views.results.job_step import read_applied_goals
 from codeconvoy.orchestrator.views.results.summary import summarize_job, summarize_result
 from codeconvoy.orchestrator.views.titles import relation_of
 from codeconvoy.schemas.errors import AgentError, BadInput
@@ -328,3 +334,83 @@ def test_the_page_of_a_rescued_goal_lacks_the_reason_of_its_stop(jobs, monkeypat
     assert 'id="outcome"' in renderer().content(page)
     rescued = page.values["goal"].with_status(GoalStatus.READY, "1 file")
     assert 'id="outcome"' not in renderer().content(replace(page, values={**page.values, "goal": rescued}))
+
+
+@contextmanager
+def held_job(jobs, *goals):
+    """Yield a running job whose agents do not begin."""
+    jobs.wait(jobs.memory.pause.acquire())
+    job_id = jobs.submit(jobs.spec(*goals))
+
+    async def read():
+        job = await jobs.fleet.jobs().job(job_id)
+        return job if job and len(goal_ids(job)) == len(goals) else None
+
+    yield jobs.wait(jobs.memory.until(read))
+    jobs.memory.pause.release()
+
+
+def status_of(inbox):
+    return "\n".join(map(str, status_screen(inbox, 0, 120, None)))
+
+
+def test_restoring_a_goal_does_not_wait_for_the_running_job(jobs, monkeypatch, capsys):
+    goal_id = goal_ids(jobs.run("add a", "add b"))["add a"]
+    steering = Steering(jobs.fleet, Settings(cache=jobs.fleet.cache), lambda note: None)
+    control = Mock(steer_attended=lambda steer: nullcontext((jobs.wait(steer(steering)), False)))
+    monkeypatch.setattr(retry_command, "terminal_control", lambda: control)
+    monkeypatch.setattr(retry_command, "named_group", lambda *_, **__: nullcontext())
+    monkeypatch.setattr(retry_command, "run_continuation", Mock(side_effect=AssertionError("it waits")))
+    jobs.undo(goal_id)
+    with held_job(jobs, "add c") as running:
+        retry_command.retry_job.__wrapped__(goal_id, limits={})
+    assert f"takes the goal back. Watch it: convoy watch {running.job_id[:8]}" in capsys.readouterr().out
+
+
+def test_a_goal_that_was_applied_while_its_job_runs_is_not_called_ready(jobs, monkeypatch):
+    human = structs.replace(jobs.spec().human, at_terminal=True)
+    job_id = jobs.submit(jobs.spec("add a", "ask b", human=human))
+
+    async def read():
+        job = await jobs.fleet.jobs().job(job_id)
+        return job if job and job.published and job.published.change else None
+
+    goal_id = goal_ids(jobs.wait(jobs.memory.until(read)))["add a"]
+    jobs.apply(goal_id)
+    job = inbox_of(jobs).job
+    assert not job.ended
+    events = everyday_events(None, JobView(job), jobs.wait(read_applied_goals(jobs.fleet, job, jobs.repo)))
+    assert f"{goal_id[:8]} add a · applied" in events
+    monkeypatch.setattr(JobControl, "visit", lambda _: nullcontext(FleetVisit(jobs.fleet, None)))
+    monkeypatch.setattr(type(jobs.fleet), "is_standing", False)
+    assert jobs.wait(AsyncClient(jobs.repo).status(job_id)).goals[0].reason == "landed, applied"
+
+
+def test_a_job_without_a_fleet_is_paused_everywhere(jobs, monkeypatch, capsys):
+    monkeypatch.setattr(jobs_command, "terminal_control", lambda: Mock(is_working=False))
+    monkeypatch.setattr(jobs_command, "read_fleet", lambda read: jobs.wait(read(jobs.fleet)))
+    with held_job(jobs, "add a"):
+        jobs_command.jobs()
+        inbox = replace(jobs.wait(read_inbox(jobs.fleet, jobs.repo)), has_workers=False)
+    assert " paused " in capsys.readouterr().out
+    sent_back = [goal.with_status(GoalStatus.SENT_BACK, "trying again") for goal in inbox.history]
+    status = status_of(replace(inbox, history=sent_back))
+    assert ("trying again" in status, status.count("paused")) == (False, 2), status
+
+
+def test_advice_for_another_job_names_its_goal_and_status_also_offers_the_ready_goals(jobs):
+    first = run_and_stop(jobs, "add a", "add b")
+    (note,) = jobs.wait(read_job_changes(jobs.fleet, first)).notes
+    assert note.startswith(f"A goal of job {first.job_id[:8]} was stopped, and can be continued")
+    failed = jobs.run("fail c")
+    inbox = inbox_of(jobs)
+    rows = dict(named_rows(inbox.views[0], 0, inbox=inbox))
+    assert (rows["next"], rows["for"]) == (f"convoy retry {failed.job_id[:8]}", "“fail c”")
+    assert "convoy apply, to take what is ready" in status_of(inbox)
+    jobs.apply()
+    assert "convoy apply" not in status_of(inbox_of(jobs))
+
+
+def test_the_last_event_of_a_job_has_the_status_of_its_summary_and_no_count(jobs):
+    jobs.undo(goal_ids(jobs.run("add a", "add b"))["add a"])
+    assert list(everyday_events(None, inbox_of(jobs).views[0]))[-1] == "job partly dropped"

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from codeconvoy.schemas.roles import Role, RoleKind
-from codeconvoy.workers.coding.programs.printed_events import Progress
+from codeconvoy.workers.coding.programs.printed_events import Progress, progress_after
 from codeconvoy.workers.coding.programs.program import program_of
 from codeconvoy.workers.coding.turns.failures import failure_of
 from codeconvoy.workers.coding.turns.turn import Ended
@@ -37,3 +37,10 @@ def test_the_sandbox_gets_the_script_and_no_other_argument(tmp_path):
     assert [path for path in program_of(role).read_only if path.startswith((str(tmp_path), "/gone"))] == [
         str(script)
     ]
+
+
+def test_a_killed_program_has_printed_nothing_or_a_line_whose_cut_is_marked():
+    preset = preset_of("", ["sh"], "options")
+    assert str(failure_of(preset, Ended(Progress(), 137))).endswith("memory): it printed nothing")
+    progress = progress_after(preset.events, Progress(), "word " * 100)
+    assert str(failure_of(preset, Ended(progress, 139))).endswith("word…")

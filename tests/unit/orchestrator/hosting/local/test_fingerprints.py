@@ -68,6 +68,8 @@ def warning(outdated):
         ("CONVOY_PARALLEL", "999", {SIZE}),
         ("CONVOY_PARALLEL", "1", set()),
         ("OLDPWD", "/elsewhere", set()),
+        ("PS1", "(venv) $ ", set()),
+        ("PROMPT_COMMAND", "history -a", set()),
         ("SHELL", "/bin/of-tmux", set()),
         ("TMUX_PANE", "%7", set()),
     ],

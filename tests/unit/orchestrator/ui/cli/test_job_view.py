@@ -69,7 +69,7 @@ def test_a_job_is_shown_from_look_to_look() -> None:
             "b.py failed: generator: the model\\x1b[2J refused",
             "job ending",
         ],
-        ["job partial: 1 of 2 ready; b.py: generator: the model\\x1b[2J refused"],
+        ["job partial: b.py: generator: the model\\x1b[2J refused"],
     ]
     assert list(verbose_events(JobView(world.state), JobView(world.state))) == []
 

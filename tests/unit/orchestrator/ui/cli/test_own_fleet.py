@@ -14,7 +14,7 @@ from redis.exceptions import ConnectionError as RedisConnectionError
 
 from codeconvoy.orchestrator.client import steering
 from codeconvoy.orchestrator.client.tickets.intake import PollReport
-from codeconvoy.orchestrator.fleet.addresses import ON_DEMAND_LOCK, Connection, connection_file
+from codeconvoy.orchestrator.fleet.addresses import FLEET_FILE, ON_DEMAND_LOCK, Connection, connection_file
 from codeconvoy.orchestrator.fleet.file_locks import lock
 from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.orchestrator.hosting.local import job_fleet, reservations
@@ -131,10 +131,25 @@ def test_a_job_is_announced_if_only_one_of_its_roles_has_no_worker_yet(tmp_path)
 
 
 @pytest.mark.parametrize("error", [asyncio.CancelledError, RedisConnectionError])
-def test_a_job_of_a_standing_fleet_can_be_watched_again(capsys, error):
+def test_a_job_of_a_standing_fleet_can_be_watched_again(monkeypatch, capsys, error):
+    monkeypatch.setenv("CONVOY_REDIS", CONNECTION.redis)
     with pytest.raises(error), interruptible("j-1"):
         raise error
     assert "convoy watch j-1" in capsys.readouterr().err
+
+
+def test_only_a_killed_local_fleet_ends_a_watch_with_the_error_of_redis(monkeypatch, capsys, settings):
+    local = settings.model_copy(update={"redis": ""})
+    monkeypatch.setattr(interrupts, "terminal_control", lambda: Mock(settings=local))
+    with pytest.raises(typer.Exit) as raised, interruptible("j-1"):
+        raise RedisConnectionError
+    assert (raised.value.exit_code, capsys.readouterr().err) == (
+        1,
+        f"{Interrupted.STOPPED.describe('j-1')}\n",
+    )
+    (settings.data / FLEET_FILE).touch()
+    with pytest.raises(RedisConnectionError), interruptible("j-1"):
+        raise RedisConnectionError
 
 
 def interrupt(monkeypatch, first, second):

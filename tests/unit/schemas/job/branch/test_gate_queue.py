@@ -65,6 +65,21 @@ def test_a_persons_resolution_joins_the_queue_and_gives_the_job_its_time_again()
     assert (world.doing(), world.state.deadline) == (["GateWork"], deadline + 500)
 
 
+@pytest.mark.parametrize(
+    ("submit", "words"),
+    [(submitted, "fails with its edits"), (old_log(without="words_last_check"), "with all that has landed")],
+)
+def test_a_task_that_keeps_failing_the_check_does_not_blame_landed_work(submit, words):
+    world = JobWorld(goal_spec(check="make", preflight=False), submit)
+    world.answer(world.one(ImportWork)[0], result=Imported(commit="c0ffee", files=(), has_gate=True))
+    task, _ = world.one(EditWork)
+    for _ in range(10):
+        if (state := task_state(world, task)).status.is_open:
+            world.queues(state.task)
+            world.answer(state.task, AnswerKind.SENT_BACK, check_output="FAILED test_a")
+    assert (state.status, words in state.reason) == (TaskStatus.FAILED, True)
+
+
 def fail_resolution(submit=submitted, **answer):
     world = JobWorld(goal_spec(check="make", preflight=False, strategies=(Strategy.HUMAN,)), submit)
     world.answer(world.one(ImportWork)[0], result=Imported(commit="c0ffee", files=(), has_gate=True))

@@ -42,5 +42,5 @@ def test_the_sandbox_gets_the_script_and_no_other_argument(tmp_path):
 def test_a_killed_program_has_printed_nothing_or_a_line_whose_cut_is_marked():
     preset = preset_of("", ["sh"], "options")
     assert str(failure_of(preset, Ended(Progress(), 137))).endswith("memory): it printed nothing")
-    progress = progress_after(preset.events, Progress(), "word " * 100)
+    progress = progress_after(Progress(), b"word " * 100, preset.events)
     assert str(failure_of(preset, Ended(progress, 139))).endswith("word…")

@@ -305,7 +305,9 @@ def decide_step(facts: ResultFacts, audience: Audience = TERMINAL) -> NextStep:
 
 
 def apply_instead(facts: ResultFacts, audience: Audience) -> str:
-    """Return the command that applies the ready goals, if only stopped work comes before it in the table."""
+    """Return the command that applies the ready goals, if only another job's stopped work comes before it."""
+    if facts.first_ready_job == facts.stopped_job:
+        return ""
     if facts.open_job or facts.lacks_carried_goals or facts.is_unpublished or not facts.has_work_left:
         return ""
     step = next(_steps(_FINISHED_WORK, facts, audience))

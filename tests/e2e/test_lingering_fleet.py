@@ -180,13 +180,13 @@ def test_a_fleet_lingers_with_current_workers_and_never_spends_by_itself(user):
     upgraded = {"CONVOY_KAFKA_OPTIONS": '{"acks": -1}'}
     with socket.socket(socket.AF_UNIX) as starting_too, socket_address(user.data) as address:
         starting_too.connect(address)
-        assert "running" in user.script("jobs", **upgraded)
+        assert "paused" in user.script("jobs", **upgraded)
     assert has_ended(fleet)
     assert user.fleet() is None
 
     log = user.data / "logs" / "own-fleet.log"
     log.unlink()
-    assert "running" in user.script("jobs", **upgraded)
+    assert "paused" in user.script("jobs", **upgraded)
     assert not log.exists(), "looking starts no fleet"
 
 

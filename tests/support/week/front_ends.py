@@ -54,7 +54,8 @@ def _commands_for_stopped(jobs, view, inbox):
     }
     for name, wanted in (("diff", None), ("diff JOB", job.job_id)):
         for note in jobs.wait(read_diff(jobs.fleet, wanted, jobs.repo)).notes:
-            if note.startswith(f"Job {short} has not finished"):  # `apply` prints the same notes
+            # `apply` prints the same notes.
+            if note.startswith((f"Job {short} has not finished", f"A goal of job {short} was stopped")):
                 commands[name] = _last(": (convoy .*)", note)
     # Advice that may be read in another directory names the job.
     return {name: command.replace(f"update {short}", "update") for name, command in commands.items()}

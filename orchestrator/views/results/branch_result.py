@@ -450,8 +450,8 @@ class BranchResult:
 
     def newest_workspace(self, name: str) -> str:
         """Return the workspace into which the pending work of another one is carried, or else that one."""
-        while name in self._successors:
-            name = self._successors[name]
+        for _ in self._successors:  # a bounded walk, since a forgotten workspace's name can be used again
+            name = self._successors.get(name, name)
         return name
 
     @cached_property

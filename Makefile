@@ -37,13 +37,13 @@ help: ## explain the targets
 
 setup: $(VENV)/.dev ## make .venv with everything, for work on the project
 
-demo: $(VENV)/.runtime ## give four goals to agents on a real package, gated by its tests (BROKER=auto|embedded|kafka)
-	@$(INSTALL) bwrap || echo "The demo goes on without a sandbox."
-	$(BIN)/python -m codeconvoy.orchestrator.ui.demo --broker $(BROKER)
+demo: $(VENV)/.runtime ## watch three scripted agents share one request, collide, and end with a green branch
+	@$(INSTALL) bwrap
+	@PATH="$(CURDIR)/$(BIN):$$PATH" sh docs/examples/demo.sh build/demo
 
 demo-large: $(VENV)/.runtime ## make bulk edits in 116 files of docutils, in several minutes (BROKER=auto|embedded|kafka)
 	@$(INSTALL) bwrap || echo "The demo goes on without running its tests."
-	$(BIN)/python -m codeconvoy.orchestrator.ui.demo --broker $(BROKER) --large
+	$(BIN)/python -m codeconvoy.orchestrator.ui.demo --broker $(BROKER)
 
 quick: check ## run the checks, and the tests that need only Python and git
 	$(PYTEST) -n $(CORES) -m 'not (extended or kafka or redis or sandbox)'

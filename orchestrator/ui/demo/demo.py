@@ -1,4 +1,4 @@
-"""`make demo` and `make demo-large`: a whole fleet on a real job, audited at the end.
+"""`make demo-large`: a whole fleet edits 116 files of docutils, and the job is audited at the end.
 
 The fleet is that of `convoy up`, and the job goes through the logs like any other.
 """
@@ -47,7 +47,7 @@ from codeconvoy.orchestrator.ui.cli.common import has_live_view, print_note, std
 from codeconvoy.orchestrator.ui.cli.live.terminal import live_view
 from codeconvoy.orchestrator.ui.cli.terminal.screen import headline
 from codeconvoy.orchestrator.ui.cli.watching import follow
-from codeconvoy.orchestrator.ui.demo import goals_result, large_result
+from codeconvoy.orchestrator.ui.demo.large_result import conclude
 from codeconvoy.orchestrator.ui.demo.repository import download, make_repository
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import goals_now
@@ -73,27 +73,16 @@ NO_KAFKA = (
 
 def demo(
     broker: Annotated[BrokerChoice, typer.Option(help="As for `convoy up`.")] = BrokerChoice.AUTO,
-    large: Annotated[bool, typer.Option("--large", help="Make bulk edits in all of docutils.")] = False,
 ) -> None:
-    """Modernise a real package with a fleet of rule-based agents that edit the same files at once."""
+    """Modernise docutils with a fleet of rule-based agents that edit the same files at once."""
     console = stdout()
     no_sandbox = _sandbox_problem()
-    if no_sandbox is not None and not large:
-        print_note(f"Coding agents need a sandbox: {no_sandbox.reason}. {no_sandbox.remedy}")
-        print_note("Running the large demo instead, which works without one and takes several minutes.")
-        large = True
-    package = "docutils" if large else "simplejson"
-    conclude = large_result.conclude if large else goals_result.conclude
-    if not large:
-        # The fleet inherits both. A ruff other than the pinned one might make other edits.
-        os.environ["CONVOY_ROLES"] = str(HERE / "roles.toml")
-        os.environ["PATH"] = os.pathsep.join((str(Path(sys.executable).parent), *os.get_exec_path()))
     home = load_settings().data / "demo"
     settings = load_settings(data=home / "fleet", prefix=f"{PREFIX}-{uuid.uuid4().hex[:8]}")
     with terminating(), ExitStack() as stack:
         stack.enter_context(only_here(home))
-        console.print(f"Downloading {package}, and making it a git repository …")
-        job_file = _prepare(home, package)
+        console.print("Downloading docutils, and making it a git repository …")
+        job_file = _prepare(home)
         connection = bring_up(settings, FORCES[broker], partial(console.print, soft_wrap=True), stack)
         job_preview = preview(load(job_file), roles_of(settings), settings.cache)
         services = fleet_services(settings.data.resolve(), sorted(roles_asked(job_preview.spec)), 1)
@@ -102,7 +91,7 @@ def demo(
         if not (connection.embedded or service_paths(settings).has_local_logs):
             stack.callback(lambda: asyncio.run(_erase(settings, connection)))
         job, audited = asyncio.run(_run(settings, connection, services, job_preview, console))
-        problems = asyncio.run(conclude(job, audited, console))
+        problems = conclude(job, audited, console)
     if not audited.clean:
         first = audited.kept[0]
         problems.append(f"the audit found {audited.found.total()} differences; {first.where}: {first.what}")
@@ -127,14 +116,14 @@ def _refuse_job(spec: JobSpec) -> None:
     raise BadInput("job", "the demo's fleet stops with the demo", "Run `convoy board` in your own repository")
 
 
-def _prepare(home: Path, package: str) -> Path:
+def _prepare(home: Path) -> Path:
     """Make a fresh repository, and remove the log of an earlier demo. Return the job file beside the
     repository."""
-    wheel = download(HERE / f"{package}.txt", home / "downloads")
-    for old in ("fleet", package):
+    wheel = download(HERE / "docutils.txt", home / "downloads")
+    for old in ("fleet", "docutils"):
         shutil.rmtree(home / old, ignore_errors=True)
-    make_repository(wheel, home / package)
-    return Path(shutil.copy(HERE / f"{package}.yaml", home / "job.yaml"))
+    make_repository(wheel, home / "docutils")
+    return Path(shutil.copy(HERE / "docutils.yaml", home / "job.yaml"))
 
 
 async def _run(

@@ -26,7 +26,7 @@ LEAST_REWORKS = 1
 """The fewest proposals that git cannot merge in a successful demo."""
 
 
-async def conclude(job: JobState, audited: Report, console: Console) -> list[str]:
+def conclude(job: JobState, audited: Report, console: Console) -> list[str]:
     """Print the last screen. Return the ways in which the job differs from a successful demo."""
     # The demo's fleet ends with it, so only git can show the result afterwards.
     rows = [("status", str(job.status))]

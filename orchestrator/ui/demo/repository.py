@@ -1,8 +1,6 @@
 """Makes the git repository that the demo works on, from a package of the index, and checks results."""
 
-import asyncio
 import re
-import shlex
 import shutil
 import sys
 import zipfile
@@ -16,11 +14,8 @@ from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.text.excerpts import last_words
 from codeconvoy.schemas.text.paths import normalise
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
-from codeconvoy.workers.sandbox.limits import Limits
-from codeconvoy.workers.sandbox.sandbox import open_sandbox
 
 DOWNLOAD_SECONDS = 300.0
-CHECK_SECONDS = 120
 MAX_MEMBERS = 2_000
 MAX_BYTES = 64 * 1024 * 1024
 """Limit on the unpacked size of a wheel."""
@@ -88,17 +83,6 @@ def make_repository(wheel: Path, directory: Path) -> str:
     repo.index.write()
     message = f"Import {wheel.name}\n"
     return str(repo.create_commit("HEAD", _AUTHOR, _AUTHOR, message, repo.index.write_tree(), []))
-
-
-async def check_fresh_clone(repository: str, branch: str, check: str) -> tuple[bool, str]:
-    """Run a check on a new clone of a branch, in a sandbox. Return whether it passed, and its last lines."""
-    clone = shlex.join(("git", "clone", "--quiet", "--no-local", "--branch", branch, repository, "."))
-    async with await open_sandbox(Limits(wall_seconds=CHECK_SECONDS)) as sandbox:
-        session = await sandbox.start(
-            ["sh", "-c", f"{clone} && {check}"], read_only=[repository], stderr=asyncio.subprocess.STDOUT
-        )
-        lines = [line.decode(errors="replace") async for line in session.lines() if line]
-        return await session.wait() == 0, ": ".join(lines[-2:])
 
 
 def uncompilable(repository: Path, commit: str) -> list[str]:

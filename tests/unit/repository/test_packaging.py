@@ -46,8 +46,6 @@ def test_the_build_has_every_source_and_data_file(tmp_path) -> None:
     assert {path.parts[-2:] for path in files ^ packed} == {
         ("demo", "docutils.txt"),
         ("demo", "docutils.yaml"),
-        ("demo", "simplejson.txt"),
-        ("demo", "simplejson.yaml"),
     }
 
 

@@ -9,4 +9,4 @@ class ShopTest(TestCase):
         self.assertEqual(total([250, 100]), 350)
 
     def test_price_has_cents(self):
-        self.assertEqual(format_price(350), "$3.50")
+        self.assertEqual(format_price(199), "$1.99")

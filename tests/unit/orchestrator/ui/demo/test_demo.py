@@ -1,27 +1,17 @@
 """The demo's material: only what was pinned, nothing outside its directory, a job that is one."""
 
-import asyncio
-import shlex
-import subprocess
 import zipfile
 from hashlib import sha256
 from pathlib import Path
 
 import pygit2
 import pytest
-from ruff import find_ruff_bin
 
 from codeconvoy.orchestrator.admin.audit.report import Report
 from codeconvoy.orchestrator.job_file.loading import check, load
 from codeconvoy.orchestrator.ui.cli.commands.audit import show
 from codeconvoy.orchestrator.ui.demo.demo import HERE, lacks
-from codeconvoy.orchestrator.ui.demo.goals_result import BREAKING_ROLE, GoalEnd, unexpected
-from codeconvoy.orchestrator.ui.demo.repository import (
-    check_fresh_clone,
-    download,
-    make_repository,
-    uncompilable,
-)
+from codeconvoy.orchestrator.ui.demo.repository import download, make_repository, uncompilable
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.reviews.written_tests import KeptTests
 from codeconvoy.schemas.roles import RoleKind
@@ -101,44 +91,6 @@ def test_the_large_job_can_be_done_by_roles_that_ship() -> None:
         "codemod"
     }
     assert {roles[name].kind for name in editors} == {RoleKind.EDIT}
-
-
-def test_each_goal_has_an_agent_that_edits_the_source_but_no_test(tmp_path: Path) -> None:
-    roles = load_roles(HERE / "roles.toml")
-    spec = load(HERE / "simplejson.yaml")
-    check(spec, roles)
-    old = '"""Old.\n"""\nimport os\nclass A(object):\n    b = not c == d\n'
-    (tmp_path / "tests").mkdir()
-    (tmp_path / "tests/test_a.py").write_text(old)
-    edited = {}
-    for task in spec.tasks:
-        (tmp_path / "a.py").write_text(old)
-        argv = shlex.split(roles[task.role].options["argv"])
-        subprocess.run(argv, executable=find_ruff_bin(), cwd=tmp_path, check=True)
-        edited[task.role] = (tmp_path / "a.py").read_text()
-    assert len(set(edited.values()) - {old}) == 4
-    assert "import os" not in edited[BREAKING_ROLE]
-    assert (tmp_path / "tests/test_a.py").read_text() == old
-
-
-def test_the_demo_fails_unless_it_shows_a_merge_the_gate_and_a_green_branch() -> None:
-    assert not list(unexpected({"a": GoalEnd.LANDED, BREAKING_ROLE: GoalEnd.KEPT_OUT}, 1, passed=True))
-    assert list(unexpected({"a": GoalEnd.KEPT_OUT, BREAKING_ROLE: GoalEnd.UNFINISHED}, 0, passed=False)) == [
-        "the work of a is kept out, but should be on the branch",
-        "the work of ruff-imports is unfinished, but should be kept out",
-        "no concurrent edits were merged",
-        "the branch fails the tests in a fresh clone",
-    ]
-
-
-@pytest.mark.extended
-@pytest.mark.sandbox
-@pytest.mark.parametrize(("command", "passed"), [("true", True), ("false", False)])
-def test_a_fresh_clone_has_only_the_committed_files(tmp_path: Path, command: str, passed: bool) -> None:
-    repository = tmp_path / "my repo"
-    make_repository(wheel(tmp_path, {"check.sh": f"echo committed >&2; {command}"}), repository)
-    (repository / "check.sh").write_text("echo uncommitted")
-    assert asyncio.run(check_fresh_clone(str(repository), "main", "sh check.sh")) == (passed, "committed")
 
 
 def test_the_audit_does_not_contradict_a_summary_that_lists_undone_work(capsys) -> None:

@@ -100,7 +100,7 @@ bench: programs $(VENV)/.dev ## measure how fast it is, each figure beside its b
 	@mkdir -p build
 	$(BIN)/python -m tests.bench $(FIGURES) --lines build/bench.jsonl
 
-picture: programs $(VENV)/.dev ## record the pictures of the README: the terminal, the board, a ticket and the metrics
+picture: programs $(VENV)/.dev ## record the pictures of the manual: the terminal, the board, a ticket and the metrics
 	$(BIN)/python -m tests.pictures.run
 	$(BIN)/python -m tests.pictures.board
 	$(BIN)/python -m tests.pictures.ticket

@@ -39,6 +39,7 @@ nav:
   - Guides:
       - Goals on your machine:
           - guides/results.md
+          - guides/large-request.md
           - guides/agents.md
           - guides/terminal.md
           - guides/gate.md

@@ -1,1 +1,1 @@
-"""The demo: `repository` makes a git repository, and `demo` runs a whole fleet on it."""
+"""`make demo-large`: `repository` makes a git repository, and `demo` runs a whole fleet on it."""

@@ -1,6 +1,7 @@
-"""Enforces an administrator's rules on the servers that Claude Code and Codex may call.
+"""Enforces an administrator's rules on the model servers that Claude Code and Codex may call.
 
-In a sandbox they see only the worker's proxy, so the worker checks its own server in their place.
+In a sandbox these programs see only the worker's proxy, so they can't apply such a rule themselves. The
+worker therefore checks the server to which it forwards their calls.
 """
 
 import re

@@ -66,7 +66,9 @@ def managed_settings_files() -> list[Path]:
 
 
 def read_managed() -> tuple[dict[str, Any], Policy | None]:
-    """Return the administrator's settings that are in force, and the output of their helper if they have one.
+    """Return the administrator's settings from /etc/claude-code, and the output of their `policyHelper`.
+
+    The output is None if no such program is set. If it prints settings, they replace those of the files.
 
     Raises:
         BadInput: a file can't be read, or the helper fails.
@@ -91,7 +93,10 @@ def read_claude_settings(directory: Path) -> ClaudeSettings:
 
 
 def project_variables(start: Path) -> dict[str, tuple[Path, str]]:
-    """Return the file and the value of each variable in the settings of the surrounding project."""
+    """Return the `env` variables that a project's .claude/settings*.json set, each with its file and value.
+
+    The files are searched from `start` up to the top of the repository, and the nearest one wins.
+    """
     settings: dict[str, tuple[Path, str]] = {}
     for folder in (start, *start.parents):
         for path in (folder / ".claude/settings.local.json", folder / ".claude/settings.json"):

@@ -43,7 +43,7 @@ def chooses_server(platform: Platform, variable: str) -> bool:
 
 
 def cloud_account(settings: ClaudeSettings, environment: Mapping[str, str]) -> Account | None:
-    """Return the account of the cloud that is switched on; None if none is.
+    """Return the cloud account that a variable such as CLAUDE_CODE_USE_BEDROCK selects; None if none does.
 
     Raises:
         UnsupportedSetting: the worker would not reach the server that Claude Code reaches.

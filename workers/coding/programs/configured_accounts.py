@@ -30,7 +30,11 @@ _OTHER_LOGINS = ("ANTHROPIC_PROFILE", "ANTHROPIC_FEDERATION_RULE_ID")
 
 
 def configured_account(preset: str, default: Account, environment: Mapping[str, str]) -> Account:
-    """Return the account that a preset's program uses; `default` is that of the vendor's variables."""
+    """Return the server and credentials that a coding agent, such as Codex, would use in the user's shell.
+
+    `default` is the account from the vendor's usual environment variables. The program's own settings files
+    may override it.
+    """
     if preset == "aider":
         return replace(default, url=default.url or environment.get("OPENAI_API_BASE", ""))
     if preset == "gemini" and is_on(environment.get("GOOGLE_GENAI_USE_VERTEXAI", "")):
@@ -46,9 +50,10 @@ def configured_account(preset: str, default: Account, environment: Mapping[str, 
 
 
 def claude_account(default: Account, environment: Mapping[str, str]) -> Account:
-    """Return the account of a role that calls Anthropic's API itself.
+    """Return the server and credentials for a role that calls Anthropic's API without a coding agent.
 
-    A cloud's variable always counts. Claude Code's files count only if no variable names a key or a server.
+    If environment variables name a key or a server, that is `default`. If they don't, or if a variable such
+    as CLAUDE_CODE_USE_BEDROCK selects a cloud, it is Claude Code's account, unless that is a subscription.
     """
     has_own = default.key or default.token or default.url or default.headers
     if has_own and not any(is_on(environment.get(name, "")) for name in SWITCHES):

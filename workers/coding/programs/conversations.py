@@ -49,9 +49,10 @@ class ResumableSession(NamedTuple):
 def conversation_for_user(
     session: AgentSession, directory: Path, environment: Mapping[str, str]
 ) -> ResumableSession | None:
-    """Return a conversation that goes on in a `directory` of a worktree; None for other programs.
+    """Convert an agent's conversation to a session file that the user can resume in `directory`.
 
-    Its id follows from its content, so it never replaces a session that the user has continued.
+    Return None unless the agent is Claude Code or Codex. The session's id is a hash of the directory and the
+    content, so the file never replaces a session that the user has continued.
     """
     digest = sha256(bytes(directory) + session.content).digest()
     session_id = str(uuid.UUID(bytes=digest[:16], version=4))
@@ -73,7 +74,11 @@ def conversation_for_user(
 def with_users_words(
     session: AgentSession, copy: ResumableSession, directory: Path, clean: Callable[[str], str]
 ) -> AgentSession:
-    """Return an agent's session, continued with what was said in its `copy`, and since in that directory."""
+    """Return an agent's session with the messages appended that the user and their own model have written.
+
+    They are read from `copy`, which the user has resumed, and from the user's other sessions that name
+    `directory`. Messages that the session has already are skipped.
+    """
     entries = list(_entries(session.content))
     count = len(entries)
     known = set(_words_in(entries, clean))

@@ -31,7 +31,10 @@ IN_HOME = re.compile(r"~/|\$\{?HOME\b|(?<![\w.}\"])/(?:home|Users)/")
 
 
 def guarding_hooks(settings: Mapping[str, Any]) -> Iterator[tuple[str, str, dict[str, Any]]]:
-    """Yield each hook that can refuse something, after its event and matcher. One in the background can't."""
+    """Yield `(event, matcher, hook)` for each hook in an agent's settings that can block a tool or a prompt.
+
+    Hooks with `async` run in the background and can block nothing, so they are left out.
+    """
     for event in GUARDING_EVENTS:
         for matcher, hooks in jmespath.search(f"hooks.{event}[].[matcher, hooks[]]", settings) or ():
             for hook in hooks or ():
@@ -54,7 +57,11 @@ def enables_sandbox(settings: Mapping[str, Any]) -> bool:
 
 
 def denied_reads(settings: Mapping[str, Any], *, in_own_sandbox: bool) -> list[str]:
-    """Return the paths that no command may read, apart from those like `~/.ssh`, which no sandbox shows."""
+    """Return the paths that an agent's settings forbid all commands to read.
+
+    Paths like `~/.ssh` are left out, since no sandbox shows them. Rules like `Read(secret.txt)` count only
+    with `in_own_sandbox`: see `enables_sandbox`.
+    """
     paths = list(map(str, jmespath.search(_DENIED_READS, settings)))
     paths += _paths_in_profiles(settings, "deny", "none")
     if in_own_sandbox:
@@ -63,7 +70,11 @@ def denied_reads(settings: Mapping[str, Any], *, in_own_sandbox: bool) -> list[s
 
 
 def denied_writes(settings: Mapping[str, Any], *, in_own_sandbox: bool) -> list[str]:
-    """Return the paths that no command may write, apart from Codex's names for whole kinds of folders."""
+    """Return the paths that an agent's settings forbid all commands to write.
+
+    `.` is left out, as are Codex's names for whole kinds of folders, which begin with a colon. Rules like
+    `Edit(secret.txt)` count only with `in_own_sandbox`: see `enables_sandbox`.
+    """
     paths = [*map(str, jmespath.search(_DENIED_WRITES, settings)), *_paths_in_profiles(settings, "read")]
     if in_own_sandbox:
         paths += _paths_in_deny_rules(settings, "Edit")

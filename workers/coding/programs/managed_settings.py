@@ -68,9 +68,11 @@ class ManagedCopy:
     def keep(
         self, settings: Mapping[str, Any], cannot_apply: Collection[str], variables: Collection[str] = ()
     ) -> dict[str, Any]:
-        """Return the settings that a sandbox may see, and note those that have no effect as a result.
+        """Return those of an administrator's settings that may be copied into a sandbox.
 
-        Any variable may hold a secret, so only `variables` and those that turn a feature off are kept.
+        The keys in `cannot_apply` are dropped. Any entry of `env` may hold a secret, so only `variables` and
+        those that turn a feature off are kept. Dropped keys are added to `left_out`, unless the worker
+        applies them itself.
         """
         kept: dict[str, Any] = {}
         for name, value in settings.items():

@@ -22,14 +22,14 @@ VERSION_SECONDS = 60.0
 
 
 class PolicyHelper(msgspec.Struct, frozen=True, rename="camel"):
-    """The value of the setting."""
+    """Claude Code's managed setting `policyHelper`: the path of a program, and its time limit."""
 
     path: str
     timeout_ms: int = 10_000
 
 
 class Policy(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """The output of a helper."""
+    """The JSON that an administrator's `policyHelper` prints: settings and instructions for Claude Code."""
 
     managed_settings: dict[str, Any] | None = None
     """The computed settings. If present, they replace those of all managed files."""
@@ -38,7 +38,7 @@ class Policy(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
 
 
 def policy_of(helper: PolicyHelper) -> Policy:
-    """Return the recent output of a helper.
+    """Run an administrator's `policyHelper` and return its output, which is cached for `REUSE_SECONDS`.
 
     Raises:
         BadInput: it has failed, in which case Claude Code does not start either.

@@ -74,7 +74,10 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def unanswered(self) -> tuple[str, ...]:
-        """The questions and alerts that the agent has sent while it went on. Nobody has seen them."""
+        """The questions and alerts that the agent has sent to the user mid-turn, without waiting for a reply.
+
+        Nobody has seen them. The agent's final messages are not among them.
+        """
         last_texts = self.last_texts if self.has_ended else self.endings
         return tuple(text for text in self.urgent if text not in last_texts)
 
@@ -85,7 +88,7 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def last_texts(self) -> tuple[str, ...]:
-        """The `endings`, and the latest message last."""
+        """All messages with which the agent has meant to finish this turn, the latest one last."""
         return (*self.endings, self.output or self.summary)
 
     @property

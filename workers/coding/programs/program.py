@@ -42,7 +42,10 @@ _SCRIPT_SUFFIXES = (".py", ".sh", ".js", ".mjs", ".cjs", ".ts", ".rb", ".pl", ".
 
 
 def for_cloud(preset: Preset, cloud: Cloud) -> Preset:
-    """Return Claude Code's preset for a cloud. Its server is still the proxy, which has the credentials."""
+    """Return Claude Code's preset with the variables that switch it to Bedrock, Mantle, Vertex or Foundry.
+
+    Claude Code still sends its requests to the worker's proxy, which has the cloud's credentials.
+    """
     name = cloud.platform.upper()
     mode = {f"CLAUDE_CODE_USE_{name}": "1", f"CLAUDE_CODE_SKIP_{name}_AUTH": "1"}
     match cloud.platform:
@@ -73,9 +76,10 @@ def for_cloud(preset: Preset, cloud: Cloud) -> Preset:
 
 
 def for_subscription(preset: Preset, server: str, *, has_internet: bool) -> Preset:
-    """Return Claude Code's preset for calls past the proxy.
+    """Return Claude Code's preset for a subscription, with which it calls `server` without the model proxy.
 
-    A repository's settings can't choose the server. No proxy refuses web searches, so the tool is denied.
+    The address is set so that a repository's settings can't replace it. No proxy refuses web searches, so the
+    tool WebSearch is denied unless the agent `has_internet`.
     """
     settings = json.loads(preset.connect[1])
     settings["env"]["ANTHROPIC_BASE_URL"] = server
@@ -119,7 +123,7 @@ class AgentProgram:
 
     @property
     def can_resume(self) -> bool:
-        """Whether a later run continues its conversation."""
+        """Whether the agent continues its earlier conversation when its program is started again."""
         return bool(self.preset.resume) and not self.starts_over
 
 
@@ -184,7 +188,9 @@ def internet_refusal(role: str) -> BadInput:
 
 
 def model_of(role: Role) -> Role:
-    """Return a coding agent's role with its model's provider. Other roles are returned unchanged.
+    """Return a coding agent's role with `provider` replaced by the API that the agent calls.
+
+    Other roles, and agents with a subscription, are returned unchanged.
 
     Raises:
         BadInput: there is no such preset.

@@ -17,7 +17,7 @@ HELP_SECONDS = 60.0
 
 
 def check_program(program: AgentProgram) -> None:
-    """Look for the options of its preset in what a program prints as its help.
+    """Run a coding agent with `--help`, and check that it knows its preset's options and is logged in.
 
     Only for the command line of a preset: others may lead through further programs.
 

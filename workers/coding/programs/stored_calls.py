@@ -10,7 +10,7 @@ from codeconvoy.workers.presets.event_paths import EventPaths
 
 
 class StoredCall(NamedTuple):
-    """One call of an agent or a subagent."""
+    """One model call of an agent or a subagent, with its tokens, as a session file records it."""
 
     id: str
     model: str

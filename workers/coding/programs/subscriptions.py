@@ -87,7 +87,10 @@ def check_subscription(role: Role, *, is_own_machine: bool) -> None:
 
 
 def missing_account(role: Role, preset: Preset, environment: Mapping[str, str]) -> MissingAccount:
-    """Return the next step for an agent without a key, which `init`, `run` and `doctor` all show."""
+    """Return the error for an agent without an API key, with advice on setting up a key or a subscription.
+
+    `convoy init`, `run` and `doctor` all show it.
+    """
     key = key_variable(preset.api)
     place = f"roles.{role.name}.provider"
     login = preset.login
@@ -109,7 +112,10 @@ def consented_login(role: Role, environment: Mapping[str, str]) -> str:
 
 
 def has_usable_login(role: Role, environment: Mapping[str, str]) -> bool:
-    """Return whether a login exists that needs only its user's consent. No other is looked for."""
+    """Return whether the files of a subscription's login exist, which agents may use if the user consents.
+
+    Always False if the role's preset has no `consent` variable.
+    """
     login = _login(role)
     if login is None or not login.consent:
         return False

@@ -1,8 +1,10 @@
-"""Runs the workspace's check on an agent's edits, before they are proposed.
+"""Runs the workspace's check on an agent's edits after a turn, before the edits are proposed.
 
-With a gate, only quick commands run here, since most changes pass and the gate shares one run among many.
-They run on a new copy of the files, and never in the agent's checkout. A failure with caches is shown for
-free. Only a run without them can cost a turn.
+If the job has a gate, only the quick commands run here, since most changes pass and the gate shares one run
+among many. The commands run on a new copy of the files, and never in the agent's checkout.
+
+A run with build caches is called warm. Its failure is shown to the agent, but does not count as a failed
+turn. Only a failure without caches can count as one.
 """
 
 import asyncio
@@ -55,7 +57,7 @@ class CheckFailure(NamedTuple):
 
 @dataclass(slots=True)
 class JobChecks:
-    """What a job's agents in one worker know of its check. They share and update it."""
+    """The durations and failures of a job's check, as one worker has seen them. All its agents share them."""
 
     durations: dict[str, float] = field(default_factory=dict)
     """The duration of each command, by its name: with a gate the shortest, and otherwise the latest."""
@@ -67,13 +69,16 @@ class JobChecks:
     """The commands that were stopped at their time limit after a turn, and have not passed since."""
 
     def learn(self, durations: dict[str, float], scratch_seconds: float) -> None:
-        """Take the estimates of a preflight, except for the commands that were measured since."""
+        """Add the durations that the preflight has measured, except for commands measured since."""
         self.durations.update(durations | self.durations)
         self.scratch_seconds = max(self.scratch_seconds, scratch_seconds)
 
 
 class CacheTrust(Protocol):
-    """Whether a job still relies on runs with caches: see `CacheMisled`."""
+    """Reads and clears a job's flag that failures of check runs with build caches are shown to agents.
+
+    The flag is cleared once a change has failed with caches and passed from scratch: see `CacheMisled`.
+    """
 
     async def is_trusted(self) -> bool: ...
 
@@ -110,9 +115,10 @@ class AgentCheck:
     """The keys of the rejected edits that have already been checked again in this round."""
 
     async def failure(self, tree: SnapshotTree, edits: Sequence[FileChange]) -> CheckFailure | None:
-        """Return the check's failure if these edits are to blame for it.
+        """Run the check on `tree` with an agent's `edits`, and return a failure that they have caused.
 
-        After an outage, or without a free core in time, the gate or the job's last check decides.
+        Also return None after an outage, or if no core is free in time. The gate or the job's last check then
+        decides.
         """
         key = (tree.number, frozenset((edit.path, edit.after) for edit in edits))
         earlier = self.job.failures.get(key)
@@ -151,7 +157,7 @@ class AgentCheck:
         return failure
 
     async def any_failure(self, tree: SnapshotTree, edits: Sequence[FileChange]) -> CheckFailure | None:
-        """Return the whole check's failure with these edits, even if it fails without them, too."""
+        """Run the whole check on `tree` with `edits`, and return any failure, even one that `tree` has."""
         setup = self.commands.setup
         if not setup.check:
             return None

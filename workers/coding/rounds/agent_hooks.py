@@ -1,4 +1,8 @@
-"""Applies a job's hooks to an agent's edits: a formatter's edits are kept, and a refusal goes back."""
+"""Runs the pre-commit hooks of a job, and the user's own, on an agent's edits.
+
+If a hook edits files, as a formatter does, its edits are kept. If a hook refuses the edits, the agent gets
+its output and another turn.
+"""
 
 import asyncio
 import os
@@ -129,7 +133,10 @@ def job_hooks(task: Task, commands: SnapshotCommands) -> HookRunner:
 def read_guards(
     task: Task, clone: str, commands: SnapshotCommands, environment: Mapping[str, str]
 ) -> Iterator[HookRunner]:
-    """Yield the hooks without which no edit of a task may land. Raises `BadInput` if one is lost."""
+    """Yield a runner for each pre-commit hook that is installed in the user's clone.
+
+    No edit of the task may land unless these hooks have run. Raises `BadInput` if one can't run in a sandbox.
+    """
     kind = kind_of(task.work)
     if not (clone and (kind.is_authored or kind.extends_held)):
         return
@@ -146,7 +153,10 @@ def read_guards(
 
 
 async def check_draft(task: Task, draft: Proposed, files: FileReader, preparations: Preparations) -> None:
-    """Raise `BadInput` unless the guards accept a draft as it is. They may never have seen it."""
+    """Run the user's pre-commit hooks on a draft, and raise `BadInput` if they refuse it or would edit it.
+
+    The hooks may never have run on a draft, which can be from the middle of a turn.
+    """
     tree = await Snapshots(files).read(task.workspace, draft.snapshot)
     trust = Trust(has_internet=task.internet)
     commands = SnapshotCommands(preparations, CheckSetup.of_task(task), trust=trust)

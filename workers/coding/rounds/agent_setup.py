@@ -138,12 +138,16 @@ class Tools:
 
 
 def merges_by_all_rules(task: Task) -> bool:
-    """Return whether a round's draft is merged as the strategies would merge it. Only the rest conflicts."""
+    """Return whether a task's draft is merged into the newest snapshot by all of the merge rules.
+
+    That includes the rules whose result needs a check. The agent then gets only the conflicts that the job's
+    merge strategies would leave, too.
+    """
     return task.is_confirmation or (task.was_overtaken and may_follow_moves(task.terms))
 
 
 class AgentRuns:
-    """Opens the runs of one task's agent."""
+    """Sets up the `AgentRun`s of one task: each is an agent with its own sandbox and checkout."""
 
     def __init__(self, tools: Tools, task: Task, log: CommandLog) -> None:
         self.tools = tools
@@ -165,7 +169,7 @@ class AgentRuns:
         """The hooks that also guard the user's own commits. No change may land without them."""
 
     def stack_on(self, base: QueuedBase) -> None:
-        """Open all further runs on top of queued proposals."""
+        """Make this task's later checkouts include the proposals of `base`, which still wait at the gate."""
         checkouts = stack_checkouts(self.tools.checkouts, base)
         self.tools = replace(self.tools, workspaces=base, checkouts=checkouts, queued_base=base)
 

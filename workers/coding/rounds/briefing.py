@@ -68,7 +68,11 @@ async def read_jobs(jobs: Jobs, activities: RedisActivities, task: Task) -> list
 async def wait_for_verdict(
     jobs: Jobs, task: Task, seconds: float, on_look: Callable[[], Awaitable[None]] | None = None
 ) -> JobState | None:
-    """Return the task's job once it `is_cleared`, or None after `seconds`. A bad verdict voids the round."""
+    """Wait until the preflight lets the changes of a task's job land, and return that job.
+
+    Return None after `seconds`. The task's deadline does not run meanwhile. If the preflight's verdict is
+    bad, the job voids the round.
+    """
 
     async def look() -> JobState | None:
         with suppress(Unavailable, TornState):
@@ -107,7 +111,10 @@ def briefing_of(
 
 
 def with_findings(briefing: Briefing, task: Task, jobs: Sequence[JobState], *earlier: Checked) -> Briefing:
-    """Add what the jobs' preflights have found. Until one has ended, an `earlier` one stands in."""
+    """Return the briefing with what the preflight has found, such as the check's duration and its writes.
+
+    Until the preflight of one of `jobs` has ended, the result of an `earlier` preflight is used.
+    """
     own = next((preflight_of(job) for job in jobs if job.job_id == task.job_id), None)
     preflights = [*filter(None, (_preflight_with(job, briefing.checks) for job in jobs)), *earlier]
     # A script may run the check's own tools, and everything that it writes is meant.

@@ -1,4 +1,4 @@
-"""Reads and records on the workspace's log whether a job still relies on runs with caches."""
+"""Reads and writes `CacheMisled` records: a job's check has failed with caches, but passed without."""
 
 from contextlib import suppress
 from dataclasses import dataclass
@@ -13,7 +13,10 @@ from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 
 @dataclass(frozen=True, slots=True)
 class LoggedCacheTrust(CacheTrust):
-    """The `CacheTrust` that a job's workers and gate share. An outage costs at most one needless turn."""
+    """A `CacheTrust` that is stored on the workspace's log, so all of a job's workers and its gate share it.
+
+    During an outage, caches count as trusted. That costs an agent at most one needless turn.
+    """
 
     writer: ProposalWriter
     task: Task

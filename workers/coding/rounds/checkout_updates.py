@@ -49,7 +49,11 @@ class CheckoutUpdates:
         self._knows_red_head = False
 
     async def follow_workspace(self, collected: Collected) -> str:
-        """Apply the rules above. Return a message that must reach the agent at once, if there is one."""
+        """Merge others' changes if the agent has run `convoy-sync`, or else consider offering that command.
+
+        Return a message that must reach the agent at once, which reports that the workspace fails its check.
+        Otherwise return an empty string.
+        """
         if self._run.sync.is_requested:
             self._run.sync.offer = ""
             self._run.sync.answer(await self._sync())
@@ -66,7 +70,10 @@ class CheckoutUpdates:
         return ""
 
     async def red_head_message(self, told: str = "") -> str:
-        """Return a message, once, if the gate has found the workspace red."""
+        """Return a message for the agent if the workspace has failed its check at the gate; else empty.
+
+        The agent gets it only once. `told` is the text before it, whose output is not quoted again.
+        """
         if self._knows_red_head or not self._task.terms.is_gated:
             return ""
         view = await self._tools.workspaces.view(self._task.workspace)

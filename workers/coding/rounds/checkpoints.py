@@ -53,9 +53,11 @@ class Checkpoints:
     async def store_if_due(
         self, collect: Callable[[], Awaitable[StoredResult]], edits: object, is_requested: bool
     ) -> bool:
-        """Store a checkpoint if it is time, or a user waits for it. Return whether the log is up to date.
+        """Store the draft from `collect` if a checkpoint is due, or if a user has requested one.
 
-        `edits` stands for those of the latest look. After a turn it is None, which counts as a change.
+        Return whether the log is now up to date. `edits` identifies the agent's current edits: if it differs
+        from the last checkpoint's, the next one is due sooner. After a turn it is None, which counts as a
+        change.
         """
         seconds = self._seconds if edits == self._edits else min(self._seconds, EDITED_SECONDS)
         is_due = self._is_periodic() and time.monotonic() >= self._tried_at + seconds
@@ -72,7 +74,11 @@ class Checkpoints:
         return is_stored
 
     async def store(self, draft: StoredResult) -> bool:
-        """Store a draft, unless it is unchanged or must not be continued. Return whether the log has it."""
+        """Write a draft to the log as a checkpoint, and return whether the log now has its work.
+
+        Nothing is written if the draft is unchanged, or if no later round could continue it, as during `git
+        bisect`.
+        """
         if self._base is not None and _work_in(draft) == _work_in(self._base):
             return True
         if not _can_continue(draft):

@@ -98,7 +98,11 @@ async def load_draft(tools: Tools, task: Task, tests: AddedTests | None = None) 
 async def choose_base(
     tools: Tools, task: Task, stored: StoredResult | None
 ) -> tuple[QueuedBase | None, StoredResult | None]:
-    """Return the queued proposals on which a round builds, if any, and its draft as that round sees it."""
+    """Return the proposals at the gate on top of which a round's agent works, and the draft to continue.
+
+    The first is None if the agent works on landed changes only. The `stored` draft is renumbered or rebased
+    if it was made on top of queued proposals.
+    """
     draft = stored.proposal.payload if stored else None
     below = tuple(one.proposal for one in draft.stacked_on) if isinstance(draft, Proposed) else ()
     if task.is_on_joint_change and task.stacked_on != below:
@@ -180,7 +184,11 @@ async def _add_tests(tools: Tools, task: Task, draft: StoredResult, held: HeldPr
 async def storing_draft(
     store: Callable[[], Awaitable[None]], task_id: str, ends: float
 ) -> AsyncIterator[None]:
-    """Call `store` however the block ends. If storing fails, the block's result or error still counts."""
+    """Call `store` when the `async with` block ends, also after an error or a cancellation.
+
+    If storing fails, the block's own result or error still counts. `ends` is the task's deadline on the
+    loop's clock.
+    """
     clock = asyncio.get_running_loop().time
     caller = asyncio.current_task()
     assert caller is not None, "a round runs in a task"

@@ -1,4 +1,8 @@
-"""Decides whether a draft is a finished turn without a verdict, which must not be paid for again."""
+"""Decides whether a stored draft can be checked and proposed without running its agent again.
+
+That is so if the agent has finished its turn, but an outage or a cancellation came before its edits were
+accepted or refused. The turn must not be paid for twice.
+"""
 
 from codeconvoy.schemas.answers import AnswerKind
 from codeconvoy.schemas.events import Consistency, Entry, Strategy
@@ -14,7 +18,7 @@ def is_of_round(draft: StoredResult, task: Task) -> bool:
 
 
 def awaits_judgement(draft: StoredResult, task: Task) -> bool:
-    """Return whether a draft is to be judged before its agent runs again."""
+    """Return whether a draft holds a finished turn whose edits are to be checked before any further turn."""
     if is_of_round(draft, task) or (task.was_overtaken and draft.proposal.task_id == task.task_id):
         return draft.is_unjudged
     # A new job begins with the feedback of the earlier one, which the draft has answered.
@@ -24,7 +28,10 @@ def awaits_judgement(draft: StoredResult, task: Task) -> bool:
 
 
 def may_land_as_merged(draft: StoredResult, task: Task) -> bool:
-    """Return whether an overtaken draft needs no turn if its conflict has vanished, and the check passes."""
+    """Return whether a draft that was sent back only for others' changes can do without another turn.
+
+    It can only if its conflict has vanished and the check passes, which the caller finds out.
+    """
     proposed = draft.proposal.payload
     is_previous = draft.proposal.task_id == task.task_id and draft.proposal.round < task.round
     if not (task.was_overtaken and is_previous and isinstance(proposed, Proposed)) or draft.objection:
@@ -35,7 +42,11 @@ def may_land_as_merged(draft: StoredResult, task: Task) -> bool:
 
 
 async def may_need_repair(tools: Tools, draft: StoredResult, task: Task) -> bool:
-    """Return whether a red head may have kept a draft from landing, and not just the question about it."""
+    """Return whether a draft's agent must be shown that the workspace fails its check, even if it is done.
+
+    That failure may have kept the draft from landing. It has not if the draft is from this very round, or if
+    its job has only ended to ask the user whether to go on without a working check.
+    """
     job = await tools.jobs.job(draft.proposal.job_id) if tools.jobs else None
     return not (is_of_round(draft, task) or (job and needs_confirmation(job)))
 

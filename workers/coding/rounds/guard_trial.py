@@ -1,4 +1,7 @@
-"""Starts Claude Code's committed guards once. One that fails in a sandbox would block all of its calls."""
+"""Tests whether the blocking hooks in a project's .claude/settings.json can run in a sandbox.
+
+A hook that crashes there would block all of Claude Code's tool calls.
+"""
 
 import json
 import re

@@ -1,7 +1,7 @@
-"""Hands a merge over to a coding agent, after it has asked for one or when it is sent back.
+"""Writes the message that explains to a coding agent how others' changes were merged into its checkout.
 
-The message has three parts: what the agent has to do, the places where both sides have worked, and the
-changes that are new to it.
+The agent gets it after it has run `convoy-sync`, or when it is sent back. The message has three parts: what
+the agent has to do, the places where both sides have worked, and the changes that are new to the agent.
 """
 
 import asyncio
@@ -54,7 +54,7 @@ class MergeMessage(NamedTuple):
 
 
 class Handover:
-    """Explains the last move of an agent's checkout."""
+    """Writes an agent's message about the last merge of a newer snapshot into its checkout."""
 
     def __init__(self, tools: Tools, state: RoundState) -> None:
         self._tools = tools

@@ -151,7 +151,10 @@ def unapplied_work(files: Sequence[LeftOut], command: str) -> Objection:
 
 
 def undoes_others(undoings: Sequence[Undoing]) -> Objection:
-    """Object to edits that would undo the work of others. The caller adds the notice that shows this work."""
+    """Return the `Objection` for edits that would undo changes which others have landed.
+
+    Its message for the agent is empty: the caller adds the notice that quotes those changes.
+    """
     named = _brief(messages.listed([undoing.path for undoing in undoings]), len(undoings))
     reason = f"it would undo the work of others in {named}"
     paths = tuple(dict.fromkeys(undoing.path for undoing in undoings))

@@ -14,7 +14,11 @@ _PATHS_SHOWN = 3
 
 
 async def take_findings(state: RoundState, *, waits: bool, is_for_gate: bool = False) -> None:
-    """Use the verdict, even one that ends the job. Call it while no program runs."""
+    """Update a round's briefing with the result of the job's preflight, and ignore the files that it creates.
+
+    With `waits`, first wait until the preflight lets changes land. Otherwise use any result that exists, even
+    one that ends the job. Call this only while the agent's program is not running.
+    """
     run = state.run
     if (source := run.findings_source) is None:
         return

@@ -46,7 +46,7 @@ Edits = Mapping[str, FileChange]
 
 @dataclass(frozen=True, slots=True)
 class Reconciled:
-    """An agent's edits, compared with the work of others."""
+    """An agent's edits, with the changes of others that they would undo, and the notice about those."""
 
     collected: Collected
     writes: Sequence[FileChange]
@@ -79,7 +79,10 @@ class OthersWork:
         """The agent remembers no files from before this change, so it is not asked about earlier ones."""
 
     def start_over(self, began: int) -> None:
-        """Begin again without the edits that were made since a snapshot, knowing what has landed since."""
+        """Record that the agent's edits since snapshot `began` were discarded, and that it starts again.
+
+        The changes that have landed up to the checkout's snapshot count as known to the agent.
+        """
         self.began = began
         self._listed = self._checkout.snapshot
 
@@ -112,7 +115,7 @@ class OthersWork:
         return change.number in self._known_changes or notices <= self._notices
 
     def notice_files(self, work: ConcurrentWork, paths: Iterable[str]) -> None:
-        """Count all changes of some files as known, since the agent is shown those files."""
+        """Record that the agent is shown the files at `paths`, and so knows all others' changes to them."""
         histories = (work.histories.get(path, ()) for path in paths)
         self._notices.update(make_notice(version) for history in histories for version in history[1:])
 
@@ -152,7 +155,11 @@ class OthersWork:
         return replace(later, writes=[*writes.values()], notice=later.notice.about_hook())
 
     async def hand_back(self, reconciled: Reconciled) -> None:
-        """Prepare the checkout for a turn that begins with the notice."""
+        """Prepare a turn in which the agent is shown the changes of others that its edits would undo.
+
+        This writes the edits of hooks and of settled conflicts to the checkout, and records the notice as
+        given.
+        """
         await asyncio.to_thread(self._checkout.write_edits, reconciled.writes)
         self._notices |= notices_of(reconciled.questions)
         self._note_own_sides(reconciled.collected.edits, notices_of(reconciled.questions))
@@ -165,9 +172,11 @@ class OthersWork:
                 self.own_sides.update(strip_lines(edit.content or b""))
 
     def record(self, proposed: Proposed, reconciled: Reconciled) -> Proposed:
-        """Add to a proposal or draft where its work began, and how it has met the work of others.
+        """Return a proposal or draft with the fields that relate it to the changes of others.
 
-        A draft with open questions is stored together with its notice.
+        These are the snapshot at which its work began, the changes that its agent knows or was notified of,
+        and those that its edits overlap. A notice that the agent has yet to get counts too, since it is
+        stored with the draft.
         """
         asked = notices_of(reconciled.questions)
         known = tuple(sorted(self._known_changes))

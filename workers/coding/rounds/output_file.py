@@ -13,20 +13,23 @@ logger = logging.getLogger(__name__)
 
 
 async def attach_output(sandbox: Sandbox, output: str) -> str:
-    """Replace the file with a check's output, and return the sentence that names it."""
+    """Write a check's output to check-output.log for the agent, and return a sentence with its path."""
     plain = await sandbox.in_thread(without_colours, output)
     return await _attach(sandbox, "check-output.log", plain, "The whole output of the check's runs is in")
 
 
 async def attach_diffs(sandbox: Sandbox, diffs: str) -> str:
-    """Add a file with the diffs of others, and return the sentence that names it."""
+    """Write the diffs of others' changes to a new file for the agent, and return a sentence with its path."""
     # An agent may get a further notice before it reads the file of this one.
     name = f"changes-{blob_id(diffs.encode(errors='replace'))[:8]}.diff"
     return await _attach(sandbox, name, diffs, "If you need them, the whole diffs of these files are in")
 
 
 async def attach_patches(sandbox: Sandbox, files: Sequence[LeftOut]) -> str:
-    """Replace the file with the edits that a checkout lacks, and return the command that applies it."""
+    """Write the patches of `files` to your-edits.patch, and return a sentence with the `git apply` command.
+
+    They are earlier edits of the agent that its checkout lacks.
+    """
     patch = b"".join(file.patch for file in files)
     command = f"git -C {shlex.quote(sandbox.checkout_inside)} apply"
     return await _attach(sandbox, "your-edits.patch", patch, f"To bring them into your checkout: {command}")

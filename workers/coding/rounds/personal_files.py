@@ -8,7 +8,11 @@ from codeconvoy.workers.sandbox.directory import Directory
 
 
 def lend_files(checkout: Checkout, files: Mapping[str, Copy]) -> dict[str, Copy]:
-    """Write and return the files whose paths the snapshot and the draft leave free."""
+    """Write the user's untracked instruction files into a checkout, and return those that were written.
+
+    A file is skipped if the snapshot or the draft has its path. The written files are hidden from git, and
+    never become edits.
+    """
     with Directory(checkout.path) as directory:
         lent = {
             path: copy

@@ -50,7 +50,10 @@ _OUTAGE_PAUSE_SECONDS = 15.0
 
 
 async def set_up(work: PlanWork, runs: AgentRuns) -> Proposed:
-    """Return settings that have passed their trial, or none if nothing has to change."""
+    """Find a `prepare` and a check that work for the project, and return them in a proposal.
+
+    The settings have passed a trial run. The proposal has none if the job's finder `search` lists no problem.
+    """
     assert work.setup is not None, "the job asks for settings"
     task = runs.task
     newest = await runs.tools.workspaces.snapshot(task.workspace, (), task.after)
@@ -72,7 +75,7 @@ async def _lists_nothing(search: Finder, runs: AgentRuns, tree: SnapshotTree) ->
 
 
 class _SettingsSearch:
-    """The trials of one task."""
+    """Tries settings for a project until some pass: earlier or detected ones first, and then an agent's."""
 
     def __init__(self, runs: AgentRuns, tree: SnapshotTree) -> None:
         self._runs = runs

@@ -27,7 +27,7 @@ _WRAPPED_LINE = re.compile(r'\A(`|"|\*\*)((?:(?!\1).)+)\1\Z')
 
 
 def open_points(report: AgentReport | None, *, with_notes: bool = True) -> tuple[str, ...]:
-    """Return the texts that an agent's next assessment replaces."""
+    """Return the caveats and notes of a report on a goal. The agent's next assessment replaces them."""
     if report is None:
         return ()
     if with_notes:
@@ -36,7 +36,11 @@ def open_points(report: AgentReport | None, *, with_notes: bool = True) -> tuple
 
 
 def report_after(earlier: AgentReport | None, ending: TurnEnding) -> AgentReport | None:
-    """Return the report after a turn. Without edits, its prose is an answer or a request, and no report."""
+    """Return the report on a goal, updated with the last messages of a turn by the rules of this module.
+
+    If the agent has made no edits, its prose is an answer or a request to the user, and does not go into the
+    report.
+    """
     report = earlier or AgentReport()
     rows = report.rows
     # Without edits, the caveats are a part of a request, and end with it.

@@ -165,7 +165,11 @@ class RoundOpening:
         return await attach_output(self._run.sandbox, stored.output) if stored else ""
 
     def ask_for_revision(self) -> str:
-        """Return the reminders for a follow-up or an update of a pull request; empty for other tasks."""
+        """Return extra instructions for an agent that revises its pull request; empty for other tasks.
+
+        They ask for small edits and, after a follow-up, for a new title and description if those become
+        wrong.
+        """
         briefing = self._run.briefing
         if not (briefing.has_pull_request and self._run.program.preset.calls_model):
             return ""

@@ -18,7 +18,7 @@ from codeconvoy.workers.tasks.agent_work.proposals import edit_of, proposal_of
 
 
 class RoundProposer:
-    """Builds the proposal of a round, and those of its drafts."""
+    """Builds a `Proposed` record from an agent's edits, for the end of a round and for each of its drafts."""
 
     def __init__(self, tools: Tools, state: RoundState) -> None:
         self._tools = tools
@@ -77,7 +77,10 @@ class RoundProposer:
 
     @property
     def confirms_merges(self) -> bool:
-        """Whether the agent may be asked to confirm a merge. That needs a resumable conversation."""
+        """Whether the agent can be called again to review a merge of its work with that of others.
+
+        That needs a conversation which its program can resume.
+        """
         program = self._run.program
         return bool(self._run.conversation.session_id) and program.can_resume
 

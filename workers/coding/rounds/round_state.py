@@ -55,7 +55,7 @@ class RoundState:
         """The commit message if the agent provides none."""
 
     def report_with_memory(self) -> AgentReport | None:
-        """Return the report with the notes that the agent's memory has now."""
+        """Return the report on the goal, together with the notes that the agent has written to its memory."""
         return self.run.memory.add_to(self.report) if self.run.memory else self.report
 
     @property

@@ -1,4 +1,7 @@
-"""Makes checkouts on top of queued proposals, and takes drafts off them again: see `gate.queued_base`."""
+"""Lets an agent work on top of proposals that still wait at the gate, and rebases its draft afterwards.
+
+Such a draft is called stacked. `gate.queued_base` has an example.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -32,7 +35,10 @@ from codeconvoy.workers.snapshots.update import FileChange, with_edits
 
 
 class _StackedSnapshots(Snapshots):
-    """Adds queued proposals to the snapshots of another reader, whose cache never gets their numbers."""
+    """Reads snapshots as if the proposals that wait at the gate had landed after the head.
+
+    The numbers of these snapshots hold only in one round, so they never enter the cache of the reader below.
+    """
 
     def __init__(self, below: Checkouts, base: QueuedBase) -> None:
         super().__init__(below.files)
@@ -93,7 +99,11 @@ async def _replay(
 
 
 async def unstack_draft(checkouts: Checkouts, records: Records, stored: StoredResult) -> StoredResult:
-    """Return a draft as edits of a real snapshot. Proposals that have not landed leave it, as in a drop."""
+    """Rebase a draft that was made on top of queued proposals onto a snapshot of landed changes only.
+
+    The edits of queued proposals that have not landed are taken out, and the agent gets a message about them.
+    Any other draft is returned unchanged.
+    """
     workspace = stored.proposal.workspace
     draft = stored.proposal.payload
     if not isinstance(draft, Proposed) or not draft.stacked_on:

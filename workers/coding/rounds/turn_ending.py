@@ -1,7 +1,7 @@
-"""Decides from an agent's last words whether it waits for the user. Pure.
+"""Decides from an agent's last messages whether it is blocked or has a question for the user. Pure.
 
-1. An assessment decides, if the agent has written one.
-2. Otherwise the sections for a blocker and a question do, in the last message.
+If the agent has written an assessment, which is a line of JSON such as `{"outcome": "blocked"}`, that
+decides. Otherwise the sections for a blocker and a question in its last message do.
 """
 
 from collections.abc import Sequence
@@ -17,7 +17,7 @@ _REQUESTED = {AssessedOutcome.BLOCKED: Section.BLOCKED, AssessedOutcome.QUESTION
 
 @dataclass(frozen=True, slots=True)
 class TurnEnding:
-    """What an agent has left at the end of a turn."""
+    """The final messages of an agent's turn, its assessment, and whether it has edited any file."""
 
     messages: Sequence[LastMessage]
     """The oldest first. There are several if a hook, news or the user made the agent go on."""
@@ -28,7 +28,7 @@ class TurnEnding:
 
     @property
     def request(self) -> Section | None:
-        """The kind of its request to the user; None if it does not wait."""
+        """`BLOCKED` or `QUESTION` if the agent waits for the user; None if it does not."""
         last = self.messages[-1]
         if self.assessment is not None:
             assessed = _REQUESTED.get(self.assessment.outcome)
@@ -42,13 +42,16 @@ class TurnEnding:
 
     @property
     def requesting(self) -> LastMessage | None:
-        """The message that explains the request, if there is one."""
+        """The message in which the agent explains its blocker or question; None if it does not wait."""
         if self.request is None:
             return None
         return next((one for one in reversed(self.messages) if one.text(*REQUESTS)), self.messages[-1])
 
     def describe_request(self) -> tuple[str, str]:
-        """Return the words of the request, and the rest of its message that the report does not get."""
+        """Return the text of the agent's blocker or question, and the other text of the same message.
+
+        The latter is what the report on the goal does not get.
+        """
         message = self.requesting
         assert message is not None, "the agent has a request"
         words = [message.text(*REQUESTS)]

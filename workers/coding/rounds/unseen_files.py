@@ -64,17 +64,22 @@ class UnseenFiles:
             self._earlier_dropped = draft.result.dropped_output
 
     def select_missing(self, side_work: Sequence[LeftOut], collected: Collected) -> tuple[LeftOut, ...]:
-        """Return the edits outside the checkout, except those whose file was edited after their reminder."""
+        """Return the edits in stashes, branches, worktrees and clones that the agent has yet to bring over.
+
+        An edit counts as brought over if the agent was reminded of it, and has since changed that file in its
+        checkout.
+        """
         edits = {edit.path: edit for edit in collected.edits}
         edited = (file for file in self._reminded if file.patch and file.path in edits)
         brought = {file for file in edited if edits[file.path] != self._reminded[file]}
         return tuple(file for file in side_work if file not in brought)
 
     def take_reminder(self, side_work: Sequence[LeftOut], collected: Collected) -> Sequence[LeftOut]:
-        """Return the edits outside the checkout that keep a turn from being accepted.
+        """Return the edits in stashes, branches, worktrees and clones of which the agent must be reminded.
 
-        If the agent was reminded and keeps its own edit of each file, that may be a refined copy or
-        other work. It is accepted, with a caveat.
+        They keep its turn from being accepted. If the agent was reminded of all of them before, and its
+        checkout has an own edit of each file, nothing is returned: that edit may be a refined copy or other
+        work. The turn is then accepted, with a caveat.
         """
         edits = {edit.path: edit for edit in collected.edits}
         missing = self.select_missing(side_work, collected)
@@ -84,9 +89,11 @@ class UnseenFiles:
         return () if is_accepted else missing
 
     def take_notice(self, collected: Collected) -> str:
-        """Return a message about the files that may be dropped or added by mistake; empty if there are none.
+        """Return a message that asks the agent about new files that may be mistakes; empty if there are none.
 
-        No file is in two notices. Only newly ignored files cause a second notice in a round. Reads files.
+        These are files that git ignores although they look hand-written, and files that the agent has left
+        out of its commit. No file is named twice. Only newly ignored files cause a second message in a round.
+        Reads files.
         """
         ignored = [path for path in collected.ignored if path in self.newly_ignored]
         if self._has_notice and not self._unnamed(ignored):
@@ -103,7 +110,10 @@ class UnseenFiles:
         return sorted({stored_name(self._checkout, path) for path in paths}.difference(self.named))
 
     def add_to(self, result: Worked, collected: Collected) -> Worked:
-        """Return the result with the task's new and ignored files, and keep the latter. Reads files."""
+        """Return `result` with the lists of the task's new files, and of its files that git ignores.
+
+        Patches of the ignored files are kept in `self.ignored`. Reads files.
+        """
         checkout = self._checkout
         edits = {edit.path: edit for edit in collected.edits}
 

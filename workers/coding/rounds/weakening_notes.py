@@ -17,7 +17,7 @@ from codeconvoy.workers.weakening.judge import Judgement
 
 @dataclass(slots=True)
 class WeakeningNotes:
-    """Follows a round from turn to turn, and completes its proposal."""
+    """Remembers during a round whether the check has failed, and why the agent says it has weakened tests."""
 
     run: AgentRun
     has_failed_check: bool = False
@@ -35,7 +35,10 @@ class WeakeningNotes:
         self.is_explained = bool(draft.weakened and draft.reason) and not is_asked_now
 
     def end_turn(self, progress: Progress) -> None:
-        """Take the reason from a turn's last message. A plain program's last line counts if it was asked."""
+        """Remember the agent's reason for weakening tests, from the last messages of a turn.
+
+        If a program that prints no JSON events was asked for a reason, its last line of output counts.
+        """
         is_reply = self.run.task.terms.was_questioned and self.run.program.preset.events is None
         message = progress.summary or progress.answer or (progress.step if is_reply else "")
         if not justification_in(message):
@@ -46,13 +49,16 @@ class WeakeningNotes:
             self.is_explained = is_marked
 
     async def note_failed_check(self, edits: Sequence[FileChange], setup: CheckSetup) -> None:
-        """Remember how the tests and the check were edited when the check first failed."""
+        """Record that the check has failed.
+
+        At its first failure, also remember the agent's edits of tests and of the check up to then.
+        """
         if not self._follows_failure:
             self.early_test_edits = (await self._judge(edits, setup)).digests
         self.has_failed_check = True
 
     async def add_to(self, proposed: Proposed, edits: Sequence[FileChange], setup: CheckSetup) -> Proposed:
-        """Return the proposal of these edits with its findings."""
+        """Return `proposed` with the tests and checks that its `edits` weaken, and the agent's reason."""
         judgement = await self._judge(edits, setup)
         proposed = with_findings(proposed, judgement, self.reason)
         if not self._follows_failure:

@@ -47,7 +47,7 @@ class Activity(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
 
 
 class Begun(NamedTuple):
-    """Where a round of a task has begun."""
+    """The snapshot on which a round of a task was first started, and whether it is now started again."""
 
     snapshot: int
     """The last change that its agent found."""
@@ -143,10 +143,11 @@ class RedisActivities:
             await self._redis.delete(self._request_key(task_id))
 
     async def begin(self, task: Task, newest: int) -> Begun:
-        """Return the start of a task's round: the newest snapshot, unless the round was started before.
+        """Return the snapshot on which a task's round starts: `newest`, or the one of an earlier start.
 
-        After a crash an agent gets recorded replies as long as it finds the same files. If Redis is
-        unavailable there are no such replies either.
+        The first start is stored in Redis. If a worker crashes, the next one thus gives the agent the same
+        files, and the agent's calls are answered with the recorded replies. If Redis is unavailable, there
+        are no such replies either.
         """
         key = f"{self._prefix}:begun:{task.task_id}:{task.round}"
         try:
@@ -160,7 +161,10 @@ class RedisActivities:
         return f"{self._prefix}:draft-request:{task_id}"
 
     async def first_briefing(self, task: Task, briefing: Briefing) -> Briefing:
-        """Return the briefing with which a round was first started, so that its recorded replies match."""
+        """Store a round's briefing in Redis, and return it or the one that an earlier start has stored.
+
+        A round that is started again thus has the same prompt, and can reuse the model's recorded replies.
+        """
         # It holds users' text, so its key has the form that `convoy forget` erases.
         key = f"{{{self._prefix}:briefing:{task.task_id}}}:{task.round}"
         encoded = msgspec.json.encode(briefing)

@@ -44,7 +44,10 @@ class AgentConversation:
             self.session_id = progress.session or self.session_id
 
     def read(self, known: Mapping[str, bytes]) -> AgentSession | None:
-        """Return the conversation with the agent's `known` files; None if there is none to store."""
+        """Read the agent's session file for a draft; None if it is missing, too large or holds a secret.
+
+        `known` is stored with it: the files of the agent's former workspace that differ in this one.
+        """
         path, content = self._session_file(self.session_id)
         if content is None or len(content) + sum(map(len, known.values())) > MAX_SESSION_BYTES:
             return None
@@ -69,7 +72,7 @@ class AgentConversation:
         return "\n".join(line for line in instructions.splitlines() if not _is_stored(line, content))
 
     def select_known(self, notes: Iterable[StepNote]) -> set[StepNote]:
-        """Return those of the notes that the agent has got in the conversation that it resumes."""
+        """Return those notes from other steps' agents whose text is already in the agent's session file."""
         _, content = self._session_file(self.session_id if self.program.preset.resume else "")
         return {note for note in notes if content and _is_stored(str(note), content)}
 

@@ -53,7 +53,10 @@ class AttachedFiles:
         self._unshown += (self._pictures[file] for file in attachments if file in self._pictures)
 
     def take_pictures(self) -> list[Picture]:
-        """Return the pictures for a message. The agent has the paths of those that don't fit."""
+        """Empty the queue of pictures for the agent's next message, and return up to `MAX_SHOWN_BYTES`.
+
+        The agent can open the other pictures by their paths.
+        """
         taken: list[Picture] = []
         size = 0
         for picture in dict.fromkeys(self._unshown):

@@ -52,7 +52,7 @@ class Objection:
 
     @property
     def phrase(self) -> str:
-        """The fault in a few words, for the line of its goal."""
+        """The fault in a few words, for the line that shows the user the state of the goal."""
         if not self.check_cause:
             return self.reason
         tests = FailedTests.of(self.failed_tests, str)
@@ -82,7 +82,10 @@ class ObjectedTurns:
             self.failed += 1
 
     def error_for(self, objection: Objection, last_turn: Ended, title: str, task_id: str) -> AgentError:
-        """Return the error for a fault that the program with this title has not corrected."""
+        """Return the error that ends a round whose agent has not corrected the fault in `objection`.
+
+        `title` is the name of the agent's program, such as "Claude Code".
+        """
         reason = f"{title}: {objection.reason}"
         if objection.is_final:
             return AgentError(f"{reason}. {patch_hint(task_id)}", retryable=False)

@@ -15,7 +15,7 @@ from codeconvoy.workers.presets.presets import Picture
 
 @dataclass(slots=True)
 class Inbox:
-    """The messages of one task."""
+    """The messages that the user has sent to one task, and how many of them its agent has received."""
 
     messages: Sequence[UserMessage] = ()
     read: Callable[[], Awaitable[Sequence[UserMessage]]] | None = None
@@ -48,9 +48,9 @@ class Inbox:
                 self.messages = (*self.messages, *new)
 
     def skip_settled(self) -> None:
-        """Leave out the requests that were done before the latest follow-up, since a script would redo them.
+        """Drop the user's messages that were delivered before the latest follow-up.
 
-        Rules and the answers to questions still hold.
+        A script would otherwise carry out those requests again. Rules and the answers to questions are kept.
         """
         latest = max((message.number for message in self.messages if message.is_follow_up), default=0)
         last_settled = min(latest - 1, self.delivered)
@@ -67,7 +67,10 @@ class Inbox:
         return paragraphs(user_messages(unread, is_resumed=is_resumed), self.attach(_attachments_of(unread)))
 
     def attach(self, attachments: Sequence[Attachment], *, shows_pictures: bool = True) -> str:
-        """Return the list of these files for the next message, which also gets their pictures."""
+        """Return a text that lists these attachments for the agent's next message.
+
+        With `shows_pictures`, the pictures among them are also queued for that message.
+        """
         if self.files is None:
             return ""
         if shows_pictures:

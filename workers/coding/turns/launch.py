@@ -63,9 +63,11 @@ async def connect_agent(
     servers: Sequence[str] = (),
     users_files: ListFiles = tuple,
 ) -> AgentNetwork:
-    """Install an agent's settings, and forward its connections until `stack` closes. Adds to `warnings`.
+    """Copy the user's and the administrator's settings into a sandbox, and connect it to the network.
 
-    `servers` are those from which the project's install downloads. `users_files` lists the user's commit.
+    Until `stack` closes, the sandbox reaches the model, and either the web or only package registries.
+    `servers` are those from which the project's install downloads, and `users_files` lists the files of the
+    user's commit. Failed requests and managed settings that don't apply are added to `warnings`.
     """
     subscription = program.subscription
     forwarding = Forwarding(sandbox, subscription.servers if subscription else ())

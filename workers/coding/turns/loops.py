@@ -51,7 +51,7 @@ class ToolUse:
 
     @cached_property
     def result(self) -> str:
-        """The output without ids and times."""
+        """The tool's output without ids and times, so that repeated calls compare as equal."""
         return without_noise(_NOISE.sub("", json.dumps(_unwrapped(self.output), sort_keys=True)))
 
     def repeats(self, other: ToolUse) -> bool:
@@ -93,7 +93,7 @@ class Loop(NamedTuple):
 
 
 class _Noticed(NamedTuple):
-    """A loop and the agent's edits at the time of its notice."""
+    """The state when an agent was warned of a loop: its counts of tool calls and runs, and its edits."""
 
     total: int
     earlier_runs: int

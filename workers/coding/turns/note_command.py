@@ -46,7 +46,10 @@ logger = logging.getLogger(__name__)
 
 @dataclass(slots=True)
 class NoteCommand:
-    """The worker's end of the command, in one sandbox."""
+    """Passes notes between the agent of one step of a plan and the agents of the other steps.
+
+    It installs a script in the sandbox, and exchanges the files of that script with the job's log.
+    """
 
     home: Path
     received: Sequence[StepNote]
@@ -65,7 +68,7 @@ class NoteCommand:
         self._write_received(self.received)
 
     def take(self, *, is_new_conversation: bool = False) -> str:
-        """Return the notes that the agent has not had in a message; empty if there are none."""
+        """Return the other agents' notes that this agent has not been sent yet, and mark them as sent."""
         new = [note for note in self.received if is_new_conversation or note not in self.shown]
         self.shown.update(new)
         return "\n".join(map(str, new))

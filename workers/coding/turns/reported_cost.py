@@ -26,7 +26,7 @@ LEAST_USD = 0.0001
 
 
 class Charge(NamedTuple):
-    """A cost that has to be booked."""
+    """The dollars and tokens that an agent with a subscription has used, to be added to its job's cost."""
 
     spent: Amounts
     model: str
@@ -62,7 +62,7 @@ class ReportedCost:
     """The model that a session file has named for its sums."""
 
     def resume(self, session: str, calls: Iterable[StoredCall], sums: Sequence[Progress]) -> None:
-        """Leave out what a session has cost in earlier rounds."""
+        """Mark the calls and totals of a resumed session as counted: earlier rounds have booked them."""
         self._earlier_calls.update(call.id for call in calls)
         if sums:
             self._sums[session] = _Sum(sums[-1].cost_usd, *sums[-1].tokens)
@@ -70,7 +70,11 @@ class ReportedCost:
     def add(
         self, session: str, calls: Iterable[StoredCall], sums: Iterable[Progress], printed: Progress
     ) -> list[Charge]:
-        """Return the costs that are new in a session's stored calls and sums, and in its printed sum."""
+        """Return the charges for what a session has cost since the last call of this method.
+
+        `calls` and the running totals in `sums` come from its session files. `printed` has the total from the
+        program's output.
+        """
         charges = [*self._add_calls(session, calls)]
         for report in sums:
             charges += self._add_sum(session, report, is_one_call=True)

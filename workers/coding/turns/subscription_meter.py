@@ -66,7 +66,10 @@ class SubscriptionMeter:
             self._checked_at = time.monotonic()
 
     async def book(self, session: str, printed: Progress) -> None:
-        """Add the new calls to the job's cost, and the rest of a sum that the program has `printed`."""
+        """Add the model calls that are new in the agent's session files to the job's cost.
+
+        If the total that the program has `printed` is above the counted calls, the difference is added too.
+        """
         await run_to_end(self._book(session, printed), BOOKING_SECONDS)
 
     async def _book(self, session: str, printed: Progress) -> None:

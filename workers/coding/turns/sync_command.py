@@ -33,7 +33,7 @@ rm -f "$answer"
 
 
 class SyncCommand:
-    """The worker's end of the command, in one sandbox."""
+    """Installs the script `convoy-sync` in a sandbox, notices when the agent runs it, and answers it."""
 
     def __init__(self, sandbox: Sandbox) -> None:
         self._sandbox = sandbox
@@ -63,7 +63,10 @@ class SyncCommand:
             home.write(_ANSWER, f"{text}\n".encode(errors="replace"))
 
     def reset(self) -> None:
-        """Drop what an earlier turn has left. Its request must not change the files of the next one."""
+        """Drop the offer and any unanswered `convoy-sync` request of an earlier turn.
+
+        Such a request must not change the agent's files in the next turn.
+        """
         self.offer = ""
         with Directory(self._sandbox.home) as home, suppress(OSError):
             home.remove(_REQUEST)

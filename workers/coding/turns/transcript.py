@@ -24,7 +24,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(eq=False, repr=False)
 class Transcript:
-    """Collects the texts of one round, and stores them in batches without delaying the agent."""
+    """Collects the entries of an agent's conversation in one round, and stores them in background batches."""
 
     store: Callable[[Sequence[TranscriptEntry]], Awaitable[None]]
     round: int
@@ -40,7 +40,7 @@ class Transcript:
 
     @asynccontextmanager
     async def recording(self) -> AsyncIterator[None]:
-        """Store the texts while the block runs, and the rest at its end."""
+        """Store new entries in the background during the `async with` block, and the rest at its end."""
         stop = asyncio.Event()
         clock = asyncio.get_running_loop().time
 

@@ -51,7 +51,7 @@ _MESSAGE = "Reply with the one word yes. Use no tool."
 
 
 class _UnstoredLog(BudgetLog):
-    """The log of a budget that ends with its process, and so is never rebuilt."""
+    """A `BudgetLog` that stores nothing. The trial's budget ends with its process, and is never rebuilt."""
 
     @override
     async def write(self, job_id: str, fact: CallBegun | CallEnded) -> None:
@@ -64,7 +64,7 @@ class _UnstoredLog(BudgetLog):
 
 @dataclass(slots=True)
 class TrialTurn:
-    """Asks one agent for one word."""
+    """Tests a coding agent's connection to its model, by asking it in a sandbox to reply "yes"."""
 
     program: AgentProgram
     access: ServerAccess

@@ -1,4 +1,8 @@
-"""Shows a campaign's agent the diff of the groundwork, or of the pilot."""
+"""Writes the message that shows a campaign's agent earlier work as an example to follow.
+
+That work is the groundwork, which was done to prepare the campaign's tasks, or else the pilot: its first
+tasks.
+"""
 
 from collections.abc import Sequence
 
@@ -19,7 +23,10 @@ _PILOT = (
 
 
 def example_message(example: Example, diffs: Sequence[tuple[str, str]]) -> str:
-    """Quote the diffs of as many files as fit, and name the others. `diffs` come with their paths."""
+    """Return a message that shows a campaign's agent the diffs of earlier work, and asks it to follow them.
+
+    `diffs` are pairs of a path and a diff. Files that don't fit into `MAX_DIFF_CHARS` are only named.
+    """
     shown = list[str]()
     left_out = dict[str, None]()
     room = MAX_DIFF_CHARS

@@ -1,4 +1,7 @@
-"""Chooses the lines of another's change that a message shows. The agent finds the rest in a file."""
+"""Cuts the diff of somebody else's change down to an excerpt, for a message to an agent.
+
+The agent finds the whole diff in a file.
+"""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -28,7 +31,10 @@ class QuotedDiff(NamedTuple):
 
 
 def diff_file(path: str, old: bytes, new: bytes, edited: bytes | None = None) -> QuotedDiff:
-    """Compare two versions. If the agent's own is given as `edited`, only the lines that it undoes matter."""
+    """Return the diff from `old` to `new`, both whole and as an excerpt that fits into a message.
+
+    If `edited`, the agent's version of the file, undoes some hunks, the excerpt has only those.
+    """
     if any(is_binary_to_git(text) or len(text) > _MAX_DIFFED_BYTES for text in (old, new)):
         return QuotedDiff(path)
     patch = pygit2.Patch.create_from(old, new, context_lines=1)  # its hunks point into its memory

@@ -125,7 +125,7 @@ def _outline(goal: str) -> str:
 
 
 def plan_note(task: Task, briefing: Briefing, *, gets_notes: bool = False) -> str:
-    """Return the plan of a step, and how to work on it; empty for any other task."""
+    """Return the plan that a task is a step of, with the rules for steps; empty without a plan."""
     is_checked = task.terms.is_gated and bool(briefing.checks)
     return task.plan and paragraphs(task.plan, step_rules(is_checked=is_checked, gets_notes=gets_notes))
 
@@ -155,7 +155,10 @@ def first_message(
 
 
 def project_notes(task: Task, briefing: Briefing, check_notice: str = "") -> str:
-    """Describe how to run the project's tests, and what is installed. `check_notice` follows a check."""
+    """Return the part of an agent's first message on how to run the project's tests, and what is installed.
+
+    `check_notice` is added only if the project has a check.
+    """
     some_tests = () if 0 < briefing.check_seconds < FEW_SECONDS else briefing.some_tests
     notes = [
         _directory_note(task.directory),

@@ -18,7 +18,7 @@ IF_INDEPENDENT = "If the features don't affect each other, end your turn at once
 
 
 def ask_to_fit(task: Task, shared: Sequence[SharedFunction], *, has_conflicts: bool = False) -> str:
-    """Ask the agent to read the shared functions; empty if there are none."""
+    """Return a request to check the functions that both this agent and others have changed; empty if none."""
     if not shared:
         return ""
     titles: dict[str, list[str]] = {}
@@ -35,7 +35,10 @@ def ask_to_fit(task: Task, shared: Sequence[SharedFunction], *, has_conflicts: b
 
 
 def quote_goals(goals: Sequence[str]) -> str:
-    """Quote the latest goals of the other side; empty if there are none."""
+    """Return a text that quotes the goals of the agents that changed the same functions; empty if none.
+
+    Only the last `MAX_GOALS` are quoted.
+    """
     latest = [*dict.fromkeys(goal.strip() for goal in goals)][-MAX_GOALS:]
     if not latest:
         return ""

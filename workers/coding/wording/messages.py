@@ -67,7 +67,10 @@ def scope_of(task: Task, work: EditWork) -> str:
 
 
 def user_messages(sent: Sequence[UserMessage], *, is_resumed: bool) -> str:
-    """Return the user's messages. A resumed conversation holds the agent's own question already."""
+    """Format the messages that the user has sent to a task as one text for its agent.
+
+    If the conversation `is_resumed`, it holds the agent's own questions already, so they are not repeated.
+    """
     texts = [_labelled(message, is_resumed) for message in sent]
     if not all(one.question or one.comments or one.is_relayed or one.is_from_planner for one in sent):
         texts.append(f"If the user expects a reply, write it under '{Section.ANSWER}'.")
@@ -86,7 +89,10 @@ def last_report_message(report: AgentReport | None) -> str:
 
 
 def continuation_message(unread: Sequence[UserMessage]) -> str:
-    """Ask an agent that has no feedback to continue its conversation."""
+    """Return the request with which an agent's conversation is resumed if no work of it was sent back.
+
+    It asks the agent to follow the `unread` messages or, without any, to go on where it was interrupted.
+    """
     if not unread:
         return INTERRUPTED
     request = _AFTER_REVIEW if all(message.comments for message in unread) else FOLLOW_UP
@@ -145,7 +151,10 @@ def start_over_message(task: Task) -> str:
 
 
 def lost_message(files: Sequence[LeftOut], command: str) -> str:
-    """Name the edits that a new checkout lacks. The command, if any, applies those that were stored."""
+    """Return a message that lists the agent's earlier edits which its new checkout lacks; empty if none.
+
+    If their patches were stored, `command` tells the agent how to apply them.
+    """
     named = listed(with_reasons({file.path: file.reason for file in files}))
     if command:
         return f"Your checkout is new, and lacks your edits of these files: {named}.\n{command}"
@@ -164,7 +173,7 @@ def stacked_message(titles: Sequence[str]) -> str:
 
 
 def unstacked_message(titles: Sequence[str]) -> str:
-    """Name the changes on which a draft was stacked, and which have not landed; empty if there are none."""
+    """Return a warning that the queued changes on which the agent has built did not land; or empty."""
     if not titles:
         return ""
     return (
@@ -179,7 +188,7 @@ def _quote_titles(titles: Sequence[str]) -> str:
 
 
 def rebased_message(conflicts: Mapping[str, str], changed: Sequence[str]) -> str:
-    """Name the files that differ in the workspace to which a draft has moved; empty if none does."""
+    """Return a request to reread the files that differ after the agent's draft was rebased; empty if none."""
     paths = [*with_reasons(conflicts), *(path for path in changed if path not in conflicts)]
     if paths:
         return f"Read these files again, since they have changed on the branch: {listed(paths)}"
@@ -223,7 +232,10 @@ def refusal_message(refusals: Mapping[str, str]) -> str:
 
 
 def unfinished_merge_message(flaws: Mapping[str, str]) -> str:
-    """Ask for what a merge without markers lacks, by path; empty if there is nothing."""
+    """Return a request to correct files that were merged without conflict markers, but have a flaw.
+
+    `flaws` has the reason for each path. The result is empty if there are none.
+    """
     if not flaws:
         return ""
     return f"Correct {listed(with_reasons(flaws))}. Apart from that, both sides are merged there."
@@ -240,7 +252,10 @@ def changes_message(changes: OtherChanges, *, must_read: bool = False) -> str:
 
 
 def moved_code_message(successors: Mapping[str, Sequence[str]], *, has_conflicts: bool) -> str:
-    """Give the present names of files whose code has moved; empty if there are none."""
+    """Return a message about code that has moved between files; empty if none has.
+
+    `successors` maps each old path to the files that have its code now.
+    """
     moves = [f"from {path} to {listed(targets)}" for path, targets in sorted(successors.items())]
     if not moves:
         return ""
@@ -258,7 +273,11 @@ _MEND_OWN = (
 
 
 def red_head_message(command: str, output: str, cause: str, told: str = "") -> str:
-    """The branch may hold the agent's own earlier work. `told` is the text that this message follows."""
+    """Return a message that the committed work fails the check, with a request to mend only the task's part.
+
+    That work may include the agent's own. `told` is the text that this message follows: if it has the check's
+    output already, the output is not repeated.
+    """
     failure = _failure(output, cause)
     if output.strip() and _without_numbers(last_lines(output, MAX_OUTPUT_CHARS)) in _without_numbers(told):
         failure = "Its output is above."
@@ -266,7 +285,10 @@ def red_head_message(command: str, output: str, cause: str, told: str = "") -> s
 
 
 def outdated_red_message(command: str) -> str:
-    """Quote no failure, since the changes after the check's last run may have mended it."""
+    """Return a message that the check failed before the latest commits, and has not run since.
+
+    The failure is not quoted, since those commits may have mended it.
+    """
     return f"{_MEND_OWN} It failed before the latest commits, and has not run since: {command}"
 
 
@@ -315,7 +337,11 @@ def protected_message(named: str) -> str:
 
 
 def markers_message(named: str, *, is_conflict: bool) -> str:
-    """`is_conflict`: a merge has written the markers, so they can't belong there."""
+    """Return a request to remove the conflict markers from the `named` files.
+
+    With `is_conflict`, a merge has written the markers. Otherwise the agent may reply that they belong there,
+    as in a fixture.
+    """
     request = f"Resolve the conflicts in {named}, and leave no conflict marker."
     if is_conflict:
         return request
@@ -347,7 +373,10 @@ def left_out_message(named: str) -> str:
 
 
 def secret_message(named: str) -> str:
-    """Name the files that no proposal can hold, if some contain a secret. No draft keeps those."""
+    """Return a request to take secrets out of the `named` files, which can't be merged as they are.
+
+    It warns that all edits of a file with a secret are lost, since no draft stores such a file.
+    """
     return (
         "Take the secret out of each file that holds one, and keep your other edits in it. These files can't "
         f"be merged: {named}. All edits of a file that still holds a secret when you end are lost."
@@ -412,7 +441,10 @@ def _failure(output: str, cause: str) -> str:
 
 
 def hook_message(output: str, edited: Sequence[str]) -> str:
-    """Return the refusal of the hooks, which have edited these files themselves."""
+    """Return a request to correct edits that the pre-commit hook has refused, with the hook's `output`.
+
+    `edited` are the files that the hook has changed itself, which the agent must read again.
+    """
     note = f" It has already edited {listed(edited)}: read them again first." if edited else ""
     output = output if len(output) <= MAX_OUTPUT_CHARS else digest_of(output)
     request = "Correct your changes, which the pre-commit hook refuses. Don't change the hook."

@@ -35,7 +35,7 @@ OtherChanges = Mapping[int, OtherChange]
 
 
 def list_changes(changes: OtherChanges) -> str:
-    """List the changes with diffs, and then the latest of the others."""
+    """Format others' changes as a list for an agent: first those with diffs, then the latest without."""
     ordered = [changes[number] for number in sorted(changes)]
     named = [change for change in ordered if not change.diffs]
     entries = []
@@ -56,7 +56,7 @@ def list_changes(changes: OtherChanges) -> str:
 
 
 def whole_diffs(changes: OtherChanges) -> str:
-    """Return the diffs without cuts; empty if `list_changes` shows all of their lines."""
+    """Return the uncut diffs of others' changes; empty if `list_changes` already shows all of their lines."""
     diffs = [(change.title, diff) for _, change in sorted(changes.items()) for diff in change.diffs]
     has_room = sum(len(diff.excerpt) for _, diff in diffs) <= MAX_DIFF_CHARS
     if has_room and all(diff.excerpt == diff.whole for _, diff in diffs):

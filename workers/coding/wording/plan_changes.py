@@ -102,7 +102,9 @@ def _describe_check(check: CheckState) -> str:
 
 
 def parse_changes(content: bytes, progress: PlanProgress, roles: Sequence[str]) -> Planned:
-    """Return a planner's answer in a further turn, without what it has written before.
+    """Parse the JSON with which a planner changes its running plan: new steps, withdrawals and messages.
+
+    Steps and a contract that the planner has written in an earlier turn are left out.
 
     Raises:
         BadInput, msgspec.DecodeError: the answer is not valid.

@@ -140,7 +140,11 @@ def decode_answer[T](content: bytes, kind: type[T]) -> T:
 
 
 def check_parts(planned: Sequence[PlannedTask], contract: str, roles: Sequence[str]) -> Planned:
-    """Validate the contract, and each step by itself. The roles share the steps that name none."""
+    """Validate a plan's contract and each step by itself, and return them as `Planned`. Raises `BadInput`.
+
+    The contract is the text on which all steps must agree. Steps that name no role get one of `roles`, in
+    turn.
+    """
     if len(contract) > MAX_CONTRACT_CHARS:
         raise BadInput("contract", f"it has more than {MAX_CONTRACT_CHARS:,} characters", "Shorten it")
     tasks = []

@@ -42,7 +42,11 @@ def description_request(templates: Sequence[str]) -> str:
 
 
 def revision_request(report: AgentReport | None, templates: Sequence[str]) -> str:
-    """Return the addition to a later request, such as a reviewer's comment or a failed check."""
+    """Return the instructions that are added when an agent is asked to revise its pull request.
+
+    They ask for small edits, and for a new title or description if the old one becomes wrong. The current
+    description is quoted from `report`.
+    """
     request = (
         f"{SMALL_EDITS} {_CAVEAT_READERS} "
         "If the pull request's title is at fault, or becomes wrong, write a new one under "

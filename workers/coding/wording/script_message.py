@@ -25,7 +25,7 @@ def script_message(script: ScriptRun, *, is_groundwork: bool = False) -> str:
 
 
 def script_example(command: str) -> str:
-    """Introduce the script's diff to the later agents of a campaign."""
+    """Return the text before the diff of the user's script, which a campaign's agents are to follow."""
     script = fenced("The user's script has already run, and has left your problems:", command)
     return f"{script}\n{_KEEP} Follow their example."
 

@@ -96,7 +96,11 @@ _Lines = Annotated[tuple[Annotated[str, msgspec.Meta(max_length=300)], ...], msg
 
 
 class TrialNotes(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The table `trial` of an agent's file."""
+    """The `[trial]` table of the settings file that an agent writes for a project.
+
+    It lists the tests that the check leaves out, the programs that the machine lacks, and a bug to plant,
+    which the check must catch.
+    """
 
     not_covered: _Lines
     missing_programs: _Lines = ()
@@ -112,7 +116,10 @@ def settings_message(task: Task, briefing: Briefing, attempts: Sequence[str]) ->
 
 
 def attempt_message(origin: str, settings: ProjectSettings, fault: str) -> str:
-    """Describe settings that were not enough. `origin` is the subject of the sentence."""
+    """Return a text that tells the agent which settings were tried before, and why they failed.
+
+    `origin` names their source at the start of a sentence, as in "The user's file".
+    """
     values = {key: value for key, value in msgspec.to_builtins(settings).items() if value}
     tried = f"these settings (as JSON): {msgspec.json.encode(values).decode()}" if values else "no settings."
     return f"{origin} gave {tried}\nThat was not enough: {fault}"
@@ -146,7 +153,10 @@ def parse_settings(content: bytes | None, directory: str) -> tuple[ProjectSettin
 
 
 def parse_comments(content: bytes, redact: Redact) -> dict[str, tuple[str, ...]]:
-    """Return the comments of a valid file, except for those of `trial`, which is not kept."""
+    """Return the TOML comments of an agent's valid settings file by their keys, without secrets.
+
+    Those of the `[trial]` table are left out, since that table is not kept.
+    """
     comments = read_comments(content.decode("utf-8-sig"))
     kept = (key for key in comments if key.partition(".")[0] != "trial")
     return {key: tuple(map(redact, comments[key])) for key in kept}

@@ -55,7 +55,10 @@ def is_secondary(path: str) -> bool:
 
 
 def quote_places(files: Sequence[MergedText]) -> str:
-    """Quote the places of these files; empty if there are none. Those without room are only named."""
+    """Return a text that quotes the conflicts in merged files, and the functions that both sides changed.
+
+    It is empty if there are none. Places that don't fit into `MAX_PLACES_CHARS` are only named.
+    """
     places = [place for file in files for place in _find_places(file)]
     places.sort(key=lambda place: (is_secondary(place.path), not place.has_conflict))
     room = MAX_PLACES_CHARS

@@ -1,4 +1,4 @@
-"""Quotes the edits that could not follow moved code."""
+"""Writes the message about edits of code that the other side has moved, and that a merge could not apply."""
 
 from collections.abc import Sequence
 from textwrap import indent
@@ -8,7 +8,10 @@ from codeconvoy.workers.merge.moved_code.stranded import StrandedEdit
 
 
 def stranded_message(stranded: Sequence[StrandedEdit]) -> str:
-    """Quote each edit, with the place of its code; empty if there is none. Those without room are named."""
+    """Return a text that quotes each edit which a merge could not apply to moved code, with its new place.
+
+    It is empty if there is none. Edits that don't fit into `MAX_CONFLICT_CHARS` are only named.
+    """
     parts = []
     unquoted = []
     room = MAX_CONFLICT_CHARS

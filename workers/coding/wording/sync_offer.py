@@ -14,7 +14,7 @@ POSTPONED = "Your files are unchanged, since they can't be merged just now. That
 
 
 class OfferReason(StrEnum):
-    """Why the changes of others matter to an agent. The value completes the offer."""
+    """Why a running agent should merge others' changes. Each value is a phrase for `offer_message`."""
 
     CONFLICT = "conflicts with your edits in"
     MEETING = "changes what you have changed too:"
@@ -23,7 +23,7 @@ class OfferReason(StrEnum):
 
 
 class Offer(NamedTuple):
-    """The reason for an offer, with the files that it concerns."""
+    """Why a running agent is advised to run `convoy-sync`, and the files that this concerns."""
 
     reason: OfferReason
     paths: Sequence[str]
@@ -32,7 +32,10 @@ class Offer(NamedTuple):
 
 
 def offer_message(offer: Offer, titles: Sequence[str], command: str) -> str:
-    """Offer the command. The agent chooses, since only it knows how much work it has left."""
+    """Return the message that advises a running agent to merge others' changes by running `command`.
+
+    The agent decides, since only it knows how much work it has left.
+    """
     named = first_names([f"“{title}”" for title in titles], _NAMED)
     subject = first_names(offer.paths, _NAMED)
     if offer.names:

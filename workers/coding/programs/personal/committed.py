@@ -46,7 +46,10 @@ class CommittedFiles:
         return ""
 
     def redirects(self, path: Path) -> bool:
-        """Return whether a tracked symlink leads this path to an untracked file, which could be any."""
+        """Return whether opening `path` follows a symlink that git tracks, and ends at an untracked file.
+
+        With such a symlink, a repository could make the worker read any file of the user's.
+        """
         return any(map(self.holds, _links_on_way(path))) and not self.holds(real_path(path))
 
 

@@ -44,7 +44,7 @@ OF_HOST = ".convoy-instructions"
 
 
 class Copy(NamedTuple):
-    """A file as the agent gets it."""
+    """The content and mode of one of the user's files, as it is written into an agent's sandbox."""
 
     content: bytes
     mode: Mode = Mode.FILE
@@ -98,7 +98,10 @@ class PersonalCopies:
             self.files |= {PurePosixPath(place): copy for place, copy in of_host.items()}
 
     def instructions(self) -> dict[str, Copy]:
-        """Return the instructions with their imports. The project's may be symlinks that leave the clone."""
+        """Return the user's instruction files and the files that they import, by their paths in the sandbox.
+
+        Those of the project may be symlinks that leave the clone.
+        """
         places = {place for _, place in self._followed}
         places.update(place for place in self.files if place.is_relative_to(CHECKOUT) and place.match("*.md"))
         return {str(place): copy for place, copy in self.files.items() if place in places}
@@ -108,7 +111,10 @@ class PersonalCopies:
         return {str(place.relative_to(root)): copy for place, copy in files if place.is_relative_to(root)}
 
     def make_memory_a_rule(self) -> None:
-        """Let an agent whose memory is switched off still find the user's own notes."""
+        """Copy the index of the user's memory notes to `rules/users-notes.md` in the agent's settings folder.
+
+        An agent whose memory is switched off can then still find those notes.
+        """
         if self.memory and (index := self.files.get(self.memory / INDEX)):
             rule = f"These notes are in {self.memory}:\n\n".encode() + limit_index(index.content)
             self.files[HOME / self._personal.directory / "rules/users-notes.md"] = Copy(rule)
@@ -122,7 +128,10 @@ class PersonalCopies:
         return settings if isinstance(settings, dict) else {}
 
     def read_settings_for(self, directory: str) -> list[AgentSettings]:
-        """Return the user's settings, then those of the working tree from its root down to a directory."""
+        """Return the settings files that apply to an agent that starts in `directory` of the user's clone.
+
+        The user's own file comes first, and then the project's files from the clone's root down.
+        """
         path = self.directory / self._personal.settings
         files = [AgentSettings(self.with_tilde(path), read_settings(path, dict[str, Any]), is_users=True)]
         start = PurePosixPath(directory)
@@ -139,7 +148,10 @@ class PersonalCopies:
         return MovedPaths(str(self._home), str(self._clone or ""), copy)
 
     def read_further_settings(self) -> Iterator[Mapping[str, Any]]:
-        """Yield the settings of which nothing is copied, and their sections for the clone."""
+        """Yield the content of each file in the preset's `further_settings`, and its `projects.CLONE` table.
+
+        Nothing of these files is copied into a sandbox.
+        """
         for name in self._personal.further_settings:
             for folder in (self._home, self.directory):
                 with suppress(BadInput):  # the program may be writing it

@@ -37,7 +37,7 @@ def shareable_files(
 
 
 def chosen_settings(settings: Mapping[str, Any], keys: tuple[str, ...]) -> dict[str, Any]:
-    """Return some of the settings. `table.key` is one key of a table."""
+    """Return only the entries of `settings` that `keys` names. `table.key` names one entry of a table."""
     chosen: dict[str, Any] = {}
     for name, _, inner in (key.partition(".") for key in keys):
         if inner and isinstance(settings.get(name), dict):

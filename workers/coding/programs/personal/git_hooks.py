@@ -30,7 +30,12 @@ class OwnHooks(NamedTuple):
 
 
 def find_own_hooks(clone: Path, hooks: str, environment: Mapping[str, str]) -> OwnHooks:
-    """Return the hooks that must run on a job's changes. Raises `BadInput` if one is lost."""
+    """Return the pre-commit hooks that are installed in the user's clone, which must also run on a job.
+
+    `hooks` is the job's setting of that name. Raise `BadInput` if an installed hook can't run on agents'
+    edits, such as a commit-msg hook or one that names a file in the user's home, unless CONVOY_SKIP_GUARDS is
+    set.
+    """
     # pre-commit's installation renames an earlier hook, and goes on running it.
     scripts, lost = _find_hooks(clone, "pre-commit", "commit-msg", "pre-commit.legacy")
     own = OwnHooks()

@@ -1,4 +1,8 @@
-"""Refuses an agent that would lack a guard which the same program has in its user's terminal."""
+"""Refuses to start an agent that would be less restricted in its sandbox than in its user's terminal.
+
+A guard is a hook or a rule that stops the agent from doing something, such as a PreToolUse hook. It is lost
+if it can't be applied in the sandbox. With CONVOY_SKIP_GUARDS=true, agents work without the lost guards.
+"""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -37,7 +41,10 @@ def require_guards(
     *,
     has_internet: bool,
 ) -> None:
-    """Raise `BadInput` if a guard stays behind, unless the user has decided to work without."""
+    """Raise `BadInput` if a hook or rule that restricts the user's own agent can't apply in the sandbox.
+
+    With CONVOY_SKIP_GUARDS=true, nothing is refused.
+    """
     personal = preset.personal
     if personal is None:
         return
@@ -66,7 +73,11 @@ def require_guards(
 
 
 def require_rules_on_paths(preset: Preset, files: Sequence[AgentSettings], move: MovedPaths) -> None:
-    """Raise `BadInput` if a rule needs the program's own sandbox. One file may enable it for the others."""
+    """Raise `BadInput` if settings protect paths in a way that only the agent's built-in sandbox enforces.
+
+    That sandbox can't start inside the worker's. If any of the `files` enables it, the deny rules of all of
+    them count.
+    """
     if preset.managed == "claude-code":
         managed = claude_settings.managed_settings_files()
         files = [*files, *(AgentSettings(str(path), read_settings(path, dict[str, Any])) for path in managed)]
@@ -85,7 +96,10 @@ def skips_guards(environment: Mapping[str, str]) -> bool:
 
 
 def refuse_without(lost: Sequence[str], subject: str, remedy: str, environment: Mapping[str, str]) -> None:
-    """Raise `BadInput` if any guards are lost, unless the user has decided to work without."""
+    """Raise `BadInput` that names the hooks and rules in `lost`, unless it is empty or guards are skipped.
+
+    Agents would have to work without these. The user accepts that with CONVOY_SKIP_GUARDS=true.
+    """
     if lost and not skips_guards(environment):
         names = first_names(list(dict.fromkeys(lost)), _NAMES_SHOWN)
         remedy += f", or work without: `export {SKIP_GUARDS}=true`, before any `convoy up`"

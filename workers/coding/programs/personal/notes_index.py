@@ -12,7 +12,10 @@ _DESCRIPTION = re.compile(r"(?m)^description:(.*)")
 
 
 def with_notes(index: bytes, notes: Mapping[str, bytes]) -> bytes:
-    """Return the index with a line for each of these notes, in place of any line on its namesake."""
+    """Return the text of MEMORY.md with a link and a summary for each of `notes`, which are files by name.
+
+    An existing line that links to a file of the same name is removed.
+    """
     lines = index.decode(errors="replace").splitlines()
     lines = [line for line in lines if not any(f"]({name})" in line for name in notes)]
     for name, content in notes.items():

@@ -13,7 +13,7 @@ _NAMES_SHOWN = 10
 
 
 class Omission(NamedTuple):
-    """One thing that stays behind, and how to bring it."""
+    """A part of the user's setup that their agent does not get, with advice on how to pass it on."""
 
     kind: str
     name: str
@@ -36,7 +36,11 @@ def omitted_settings(
 
 
 def shell_settings(personal: Personal, environment: Mapping[str, str]) -> dict[str, Any]:
-    """Return the names of the program's variables in the user's shell, in the place of a file's `env`."""
+    """Return `{"env": NAMES}` for the variables in the user's shell that configure the agent's program.
+
+    They can then be reported like the `env` table of a settings file. The result is empty if the environment
+    has the preset's `session_variable`.
+    """
     if personal.session_variable in environment:
         return {}
     names = sorted(name for name, value in environment.items() if value)
@@ -44,7 +48,10 @@ def shell_settings(personal: Personal, environment: Mapping[str, str]) -> dict[s
 
 
 def other_settings(personal: Personal, settings: Mapping[str, Any]) -> Iterator[Omission]:
-    """Yield the keys that the preset does not know. They are not copied, since they may hold secrets."""
+    """Yield an `Omission` for each key of a settings file that the program's preset does not list.
+
+    Such keys are not copied into the sandbox, since they may hold secrets.
+    """
     known = {"env", *personal.keys, *(omitted.key for omitted in personal.omitted.values())}
     split_tables = {key.partition(".")[0] for key in known if "." in key}
     for name, value in settings.items():
@@ -63,7 +70,11 @@ def _is_irrelevant(personal: Personal, key: str) -> bool:
 def committed_entries(
     personal: Personal, read_committed: Callable[[str], Iterable[Any]]
 ) -> Iterator[Omission]:
-    """Yield the omissions that the project makes up for, given a reader of its settings files by name."""
+    """Yield an `Omission` for each entry that the project's committed settings have, too.
+
+    The agent gets those from its checkout, so they are not really missing. `read_committed` returns the
+    committed settings files with a given name.
+    """
     for kind, omitted in personal.omitted.items():
         for settings in read_committed(omitted.project_file) if omitted.project_file else ():
             if isinstance(entries := jmespath.search(omitted.key, settings), dict):
@@ -74,7 +85,7 @@ def committed_entries(
 
 
 def describe_omissions(omissions: Iterable[Omission]) -> str:
-    """Return one line, in which the things of one kind share their remedy."""
+    """Return one line that names what an agent does not get, as in `KIND a, b (REMEDY); KIND c (REMEDY)`."""
     groups: dict[tuple[str, str], list[str]] = {}
     for kind, name, remedy in dict.fromkeys(omissions):
         groups.setdefault((kind, remedy), []).append(name)

@@ -51,14 +51,21 @@ def restrictions_in(file: AgentSettings) -> dict[str, Any]:
 
 
 def unknown_permissions(settings: Mapping[str, Any]) -> set[str]:
-    """Return the keys of `permissions` that are set, and that a newer version may have added to restrict."""
+    """Return the keys under `permissions` in Claude Code's settings that are set, but unknown to codeconvoy.
+
+    A newer Claude Code may have added them as restrictions.
+    """
     table = settings.get("permissions")
     names = {name for name, value in table.items() if value} if isinstance(table, dict) else set()
     return names - {*_Permissions.__struct_encode_fields__, *_APPROVALS}
 
 
 def merge_restrictions(files: Sequence[AgentSettings], move: MovedPaths, directory: str) -> dict[str, Any]:
-    """Merge files that are given in rising precedence, for a program that starts in `directory`."""
+    """Merge the restrictions of Claude Code's settings `files` into one table, for its option --settings.
+
+    The files are given in rising precedence. `move` rewrites the paths in their rules for a program that
+    starts in `directory` of another copy of the project.
+    """
     merged: dict[str, Any] = {}
     for file in files:
         chosen = restrictions_in(file)
@@ -74,7 +81,11 @@ def merge_restrictions(files: Sequence[AgentSettings], move: MovedPaths, directo
 
 
 def for_unattended(restrictions: Mapping[str, Any], home: str) -> dict[str, Any]:
-    """Return restrictions for a sandbox, where nobody answers, and an agent's task has files in `home`."""
+    """Adapt Claude Code's restrictions to a sandbox, in which nobody can answer a permission prompt.
+
+    `ask` rules become `deny` rules. If access outside the working directories is blocked, `home` is added to
+    them, since the files of the agent's task are there.
+    """
     permissions = dict(restrictions.get("permissions", {}))
     if asked := permissions.pop("ask", None):
         permissions["deny"] = [*asked, *permissions.get("deny", ())]
@@ -84,7 +95,10 @@ def for_unattended(restrictions: Mapping[str, Any], home: str) -> dict[str, Any]
 
 
 def blocking_hooks(file: AgentSettings) -> dict[str, Any]:
-    """Return the guards of a file again, so that one that crashes blocks its call. Each still runs once."""
+    """Return settings that repeat a file's guarding command hooks, with `onFailure: block` added.
+
+    A hook that crashes then blocks the tool call, instead of allowing it. Each hook still runs only once.
+    """
     events: dict[str, list[object]] = {}
     for event, matcher, hook in guarding_hooks(file.content):
         if hook.get("type") == "command" and "onFailure" not in hook:

@@ -51,7 +51,10 @@ def server_names(files: Sequence[AgentSettings]) -> list[str]:
 def merge_restrictions(
     files: Sequence[AgentSettings], move: MovedPaths, servers: Collection[str]
 ) -> dict[str, Any]:
-    """Merge files that are given in rising precedence. Codex would fail on a key of any other MCP server."""
+    """Merge Codex's settings `files`, given in rising precedence, and return the restrictions by dotted key.
+
+    Of the MCP servers, only those in `servers` are kept: Codex would fail on a key of any other.
+    """
     merged: dict[str, Any] = {}
     for file in files:
         if isinstance(policy := file.content.get(_POLICY), dict) and policy.keys() & {*_LISTS, "filters"}:
@@ -70,7 +73,10 @@ def merge_restrictions(
 
 
 def hide_variable(restrictions: Mapping[str, Any], name: str) -> dict[str, Any]:
-    """Hide one more variable from the agent's commands, in the form that the user has chosen."""
+    """Return Codex's restrictions with the environment variable `name` hidden from the agent's commands.
+
+    It is added to `shell_environment_policy.filters` if the user has that table, and otherwise to `exclude`.
+    """
     if any(key.startswith(f"{_POLICY}.filters.") for key in restrictions):
         return {**restrictions, f"{_POLICY}.filters.{name}": "exclude"}
     key = f"{_POLICY}.exclude"

@@ -80,7 +80,10 @@ def _read_options(preset: Preset) -> Iterator[AgentSettings]:
 
 
 def arrives_as_restriction(preset: Preset, settings: Mapping[str, Any], key: str) -> bool:
-    """Return whether a key of a file's settings arrives whole. `key` may name a table."""
+    """Return whether all of the setting `key` is passed on to the agent as a restriction.
+
+    If `key` names a table, that must hold for each of its entries.
+    """
     program = for_codex if preset.managed == "codex" else for_claude
     arriving = dict(dotted_keys(program.restrictions_in(AgentSettings(preset.title, settings))))
     others = (name for name, value in dotted_keys(settings) if name not in arriving and value != [])
@@ -88,7 +91,10 @@ def arrives_as_restriction(preset: Preset, settings: Mapping[str, Any], key: str
 
 
 def restrict(preset: Preset, start: Start, restrictions: Mapping[str, Any], sandbox: Sandbox) -> Start:
-    """Return a program's start with these restrictions, and with an effort that no project replaces."""
+    """Return an agent's command line with `restrictions` added: by `-c` for Codex, else in `--settings`.
+
+    The reasoning effort is repeated in these settings, so that a project's own settings can't replace it.
+    """
     argv = start.argv
     if effort := start.environment.get(preset.effort_variable):
         restrictions = {**restrictions, "env": {preset.effort_variable: effort}}

@@ -19,9 +19,10 @@ class MovedPaths:
     copy: str
 
     def rules(self, rule: str, anchor: str) -> Iterator[str]:
-        """Yield rules of Claude Code that together mean the same. A path like `/keys` starts at `anchor`.
+        """Yield the permission rules that make Claude Code's `rule` cover the same files in the clone's copy.
 
-        With the clone ~/projects/shop, `Read(~/projects/**/*.csv)` adds `Read(//checkout/**/*.csv)`.
+        With the clone ~/projects/shop, `Read(~/projects/**/*.csv)` adds `Read(//checkout/**/*.csv)`. A path
+        like `/keys` is relative in such a rule, and gets `anchor` put before it.
         """
         if not (found := _PATH_RULE.fullmatch(rule)):
             yield from dict.fromkeys((rule, self.text(rule)))
@@ -39,7 +40,10 @@ class MovedPaths:
         return text.replace(f"{self.clone}/", f"{self.copy}/") if self.clone else text
 
     def may_be_in_clone(self, path: str) -> bool:
-        """Return whether a path of a sandbox's rule is relative, or names a part of the clone."""
+        """Return whether a path in the settings of an agent's built-in sandbox may name a part of the clone.
+
+        A relative path always may.
+        """
         absolute = self.home + path[1:] if path.startswith("~/") else f"/{path.lstrip('/')}"
         return not path.startswith(("~/", "/")) or any(rest != "**" for rest in self._in_clone(absolute))
 

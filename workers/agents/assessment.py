@@ -33,7 +33,10 @@ OUTCOME_FIELD = re.compile(rf'`*(?:\{{.*)?"outcome"\s*:\s*"(?:{"|".join(Assessed
 
 
 class Assessment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The state of the whole goal, which replaces that of earlier turns."""
+    """The line of JSON in which an agent reports its outcome and caveats, as in `{"outcome": "done"}`.
+
+    It covers the whole goal, and replaces the assessments of earlier turns.
+    """
 
     outcome: AssessedOutcome
     caveats: tuple[str, ...] = ()
@@ -42,7 +45,7 @@ class Assessment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def split_assessment(message: str) -> tuple[Assessment | None, str]:
-    """Return the last assessment in a message, and the text around them. An invalid one stays in it."""
+    """Return the last valid JSON assessment in an agent's message, and the message without any valid one."""
     last = None
     rest = message
     for found in _IN_MESSAGE.finditer(message):

@@ -32,7 +32,10 @@ class Intent:
 
 @dataclass(frozen=True, slots=True)
 class Merge:
-    """A conflict in one file that is merged region by region. The context's file is the first side."""
+    """A merge conflict in one file, which an agent resolves region by region.
+
+    The first side's version of the file is `Context.file`.
+    """
 
     partial: PartialMerge
     theirs: SeenFile
@@ -112,7 +115,7 @@ class FileEdit:
 
 @dataclass(frozen=True, slots=True)
 class Edits:
-    """The agent's edits. None at all: nothing needs to be changed."""
+    """An agent's answer to a task that edits files. Empty `files` means that nothing needs to be changed."""
 
     files: tuple[FileEdit, ...]
     summary: str = ""
@@ -134,7 +137,7 @@ class Vote:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """A planner's tasks."""
+    """A planner's answer: the tasks into which it has split a goal."""
 
     tasks: tuple[TaskSpec, ...]
     usage: Usage | None = None

@@ -100,7 +100,10 @@ class LastMessage:
         return any(passage.section is section for passage in self._passages)
 
     def text(self, *sections: Section | None) -> str:
-        """Return the text of these sections, unless it only says "None". None: the text outside of all."""
+        """Return the joined text under these headings, leaving out a section that only reads "None".
+
+        Pass `None` for the text that is under no heading.
+        """
         return "\n\n".join(self.texts(*sections))
 
     def last(self, section: Section) -> str:
@@ -108,7 +111,7 @@ class LastMessage:
         return "".join(self.texts(section)[-1:])
 
     def request(self, section: Section) -> str:
-        """Return the text of a section that stops the work, unless it reads like "No, all is done"."""
+        """Return the section with a blocker or a question; empty if it reads like "No, all is done"."""
         text = self.text(section)
         return "" if _DENIAL.match(text) else text
 

@@ -54,7 +54,7 @@ def numbered_diff(diff: str) -> str:
 
 
 def describe_context(task: Task) -> list[str]:
-    """Return the texts that follow a task's goal: its plan, and the words of other agents."""
+    """Return the texts after the goal in a prompt: the plan, and other agents' answers and notes."""
     return [str(text) for text in (task.plan, *task.answers, *task.notes) if text]
 
 

@@ -100,9 +100,10 @@ def not_too_large(context: Context, answer: Answer) -> tuple[str, ...]:
 
 
 def python_parses(context: Context, answer: Answer) -> tuple[str, ...]:
-    """Ask the author about Python that no longer parses, unless the gate's check will judge it.
+    """Return an objection for each Python file that an answer leaves with a new syntax error.
 
-    The file may be a fixture, or for a newer Python than the worker's.
+    The file may be a fixture, or for a newer Python than the worker's. So there is no objection if the
+    summary has `INTENDED:`, or if the gate's check will judge the file.
     """
     if not isinstance(answer, Edits) or context.task.terms.is_gated or INTENDED in answer.summary:
         return ()
@@ -197,7 +198,10 @@ def lost_by_merge(path: str, sides: Sides, merged: bytes) -> str:
 
 
 def keeps_insertions(context: Context, answer: Answer) -> tuple[str, ...]:
-    """Require that repeated work keeps earlier edits and those of others, unless it is `DROPPED`."""
+    """Return objections if a repeated answer loses lines of the earlier answer, or of others' changes.
+
+    The agent may drop such lines on purpose, by writing the marker `DROPPED` into its summary.
+    """
     former = context.former
     if former is None or not isinstance(answer, Edits) or DROPPED in answer.summary:
         return ()

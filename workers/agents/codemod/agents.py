@@ -130,7 +130,7 @@ class ReviewerAgent:
 
 
 class TesterAgent:
-    """Writes characterisation tests of what a module offered before it was worked on."""
+    """Writes tests that pin a Python module's public names, signatures and constants as before a change."""
 
     async def work(self, context: Context) -> Answer:
         """Return the test file, or no edit where the file can't be imported or does not parse.

@@ -247,9 +247,10 @@ def _function(node: ast.FunctionDef | ast.AsyncFunctionDef) -> PublicName:
 
 
 def signature(arguments: ast.arguments) -> str | None:
-    """Return the parameters in one form: annotations left out, defaults by value.
+    """Return a function's parameters as text, without annotations, such as `(a, b=1, *, c)`.
 
-    None where a name is mangled (`__a` in a class), which its text alone does not show.
+    Return None if a name begins with `__`. Python mangles such a name in a class, which its text does not
+    show.
     """
     positional = [*arguments.posonlyargs, *arguments.args]
     defaults: list[ast.expr | None] = [None] * (len(positional) - len(arguments.defaults))

@@ -42,11 +42,11 @@ class _Tidy(cst.CSTTransformer):
     # parentheses, while-true
 
     def leave_If(self, original_node: cst.If, updated_node: cst.If) -> cst.If:
-        """`if (a):`."""
+        """Rewrite `if (a):` as `if a:`."""
         return self._unwrap(updated_node, "test")
 
     def leave_While(self, original_node: cst.While, updated_node: cst.While) -> cst.While:
-        """`while (a):` and `while 1:`."""
+        """Rewrite `while (a):` as `while a:`, and `while 1:` as `while True:`."""
         test = updated_node.test
         if "while-true" in self.rules and isinstance(test, cst.Integer) and test.value == "1":
             self.done["while-true"] += 1
@@ -54,15 +54,15 @@ class _Tidy(cst.CSTTransformer):
         return self._unwrap(updated_node, "test")
 
     def leave_Return(self, original_node: cst.Return, updated_node: cst.Return) -> cst.Return:
-        """`return (a)`."""
+        """Rewrite `return (a)` as `return a`."""
         return self._unwrap(updated_node, "value")
 
     def leave_Assert(self, original_node: cst.Assert, updated_node: cst.Assert) -> cst.Assert:
-        """`assert (a), b`."""
+        """Rewrite `assert (a), b` as `assert a, b`."""
         return self._unwrap(updated_node, "test")
 
     def leave_For(self, original_node: cst.For, updated_node: cst.For) -> cst.For:
-        """`for a in (b):`."""
+        """Rewrite `for a in (b):` as `for a in b:`."""
         return self._unwrap(updated_node, "iter")
 
     def leave_ExceptHandler(
@@ -89,7 +89,7 @@ class _Tidy(cst.CSTTransformer):
     def leave_UnaryOperation(
         self, original_node: cst.UnaryOperation, updated_node: cst.UnaryOperation
     ) -> cst.BaseExpression:
-        """`not a in b`, `not (a is b)`."""
+        """Rewrite `not a in b` as `a not in b`, and `not (a is b)` as `a is not b`."""
         inner = updated_node.expression
         if (
             "not-in" not in self.rules
@@ -138,7 +138,7 @@ class _Tidy(cst.CSTTransformer):
     def leave_SimpleStatementLine(
         self, original_node: cst.SimpleStatementLine, updated_node: cst.SimpleStatementLine
     ) -> cst.SimpleStatementLine | cst.FlattenSentinel[cst.SimpleStatementLine]:
-        """`a; b` and `a;`."""
+        """Split `a; b` into two lines, and remove the semicolon of `a;`."""
         if "one-line" not in self.rules or not _has_semicolon(updated_node.body):
             return updated_node
         self.done["one-line"] += 1
@@ -149,7 +149,10 @@ class _Tidy(cst.CSTTransformer):
     def leave_SimpleStatementSuite(
         self, original_node: cst.SimpleStatementSuite, updated_node: cst.SimpleStatementSuite
     ) -> cst.BaseSuite:
-        """`if a: b`. A comment may be about the line as it is (`# pragma`, `# noqa`): left alone."""
+        """Move the body of `if a: b` to its own line, unless the line has a comment.
+
+        A comment such as `# pragma` may be about the line as it is.
+        """
         if original_node not in self._to_split or updated_node.trailing_whitespace.comment:
             return updated_node
         self.done["one-line"] += 1

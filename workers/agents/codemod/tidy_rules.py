@@ -26,7 +26,7 @@ _DEFINITIONS = (ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)
 
 
 class TidyRules:
-    """`tidy` as a rule set. It runs on a thread: some 200 ms for 1,000 lines."""
+    """Applies the libcst rules of the module `tidy` to a file, on a thread: some 200 ms for 1,000 lines."""
 
     async def rewrite(self, path: str, content: bytes, rules: Collection[str] = ()) -> Rewrite:
         """Return the text with these rules (all of them if none is named) applied.
@@ -45,7 +45,7 @@ def _rewrite(content: bytes, rules: Collection[str]) -> Rewrite:
 
 
 def may_be_tidied(content: bytes) -> bool:
-    """Return False if certainly no rule applies."""
+    """Return whether a rule of `tidy` may change this Python source. Only False is certain."""
     tree = parse(content)
     if isinstance(tree, Unparsable):
         return True

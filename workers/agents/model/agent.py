@@ -52,7 +52,7 @@ from codeconvoy.workers.llm.usage import total
 
 
 class Question(StrEnum):
-    """How a model is asked."""
+    """The kind of a request to a model: the first try, a retry after flaws, or one for whole files."""
 
     FIRST = "first"
     AGAIN = "again"
@@ -111,11 +111,11 @@ class _PlanReply(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def ignore_flaw(problem: EditFlaw) -> None:
-    """Ignore a flaw. This is the default counter."""
+    """Do nothing. This is the default for the callback that counts the flaws in a model's answers."""
 
 
 def ignore_prompt(prompt: Prompt) -> None:
-    """Ignore a prompt. This is the default observer of prompts."""
+    """Do nothing. This is the default for the callback that is given each prompt."""
 
 
 class ModelAgent(Agent):
@@ -143,7 +143,8 @@ class ModelAgent(Agent):
 
     @override
     async def work(self, context: Context) -> Answer:
-        """
+        """Ask the model until its answer can be used, within the task's deadline, and return that answer.
+
         Raises:
             ModelUnavailable: no call can be made now.
             CallFailed: a call failed for good.

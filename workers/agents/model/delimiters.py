@@ -38,7 +38,10 @@ class Delimited:
     """The closing line that the block lacks; empty if the block is complete."""
 
     def divisions(self) -> Iterator[tuple[tuple[str, ...], tuple[str, ...]]]:
-        """Return each possible (before, after) pair of the body, whose text may contain dividers."""
+        """Yield each way to split the block's body at a `=======` line, as the lines before and after it.
+
+        There may be several, since the content may have such lines itself.
+        """
         marks = _marks(self.body)
         exact = [mark.line for mark in marks if self.id and not mark.kind and mark.id == self.id]
         for i in exact[:1] or _dividers(marks):
@@ -94,7 +97,7 @@ class BlockReader:
 
 
 class _Mark(NamedTuple):
-    """A delimiter."""
+    """A line of a reply that begins, divides or ends a block, such as `<<<<<<< SEARCH` or `=======`."""
 
     line: int
     begins: bool
@@ -150,7 +153,7 @@ def _dividers(marks: Iterable[_Mark]) -> list[int]:
 
 
 class _Nested:
-    """The delimiters inside of a SEARCH block without an id, up to some line."""
+    """Tracks the delimiters inside a SEARCH block without an id, to find the block's own `=======`."""
 
     def __init__(self) -> None:
         self.delimiters: list[tuple[bool, str]] = []
@@ -161,7 +164,7 @@ class _Nested:
         """Line, the number of delimiters before it, and whether those pair up."""
 
     def add(self, mark: _Mark) -> bool:
-        """Add the next delimiter. Return False if there are too many."""
+        """Record the next delimiter line inside the block. Return False once there are over `MAX_NESTED`."""
         if not mark.kind:
             self._dividers.append((mark.line, len(self.delimiters), self._open == []))
             return len(self._dividers) <= MAX_NESTED
@@ -173,10 +176,10 @@ class _Nested:
         return len(self.delimiters) <= MAX_NESTED
 
     def dividers(self) -> list[int]:
-        """Return the lines that can divide the block if it ends here.
+        """Return the `=======` lines that can be the block's own divider, if the block ends here.
 
-        Delimiters in both parts are content if they pair up or are equal. Otherwise the block lacks one of
-        its own.
+        A line can be if the other delimiters pair up both before and after it, or are the same on both sides.
+        They are then content. Otherwise the block lacks one of its own delimiters.
         """
         half = len(self.delimiters) // 2
         are_same = self.delimiters[:half] == self.delimiters[half:]
@@ -217,7 +220,10 @@ def new_id(*texts: str) -> str:
 
 
 def with_id(how: str, mark: str) -> str:
-    """Return a description of a format, with the id behind each delimiter in it."""
+    """Return `how`, the instructions for an answer's format, with the id `mark` after each delimiter line.
+
+    A note that explains the id is appended. If `mark` is empty, `how` is returned unchanged.
+    """
     if not mark:
         return how
     return re.sub(r"^([<=>]{7}.*)$", rf"\1 {mark}", how, flags=re.MULTILINE) + f"\n\n{id_note(mark)}"

@@ -92,7 +92,7 @@ class Mismatch:
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """A reply after it was applied: its flaws, or else the changed files, if there are any."""
+    """The result of applying a model's edit blocks: the changed files, or the flaws that prevent that."""
 
     files: tuple[FileEdit, ...] = ()
     summary: str = ""
@@ -117,12 +117,12 @@ class EditBlock:
 
 @dataclass(frozen=True, slots=True)
 class _NoChanges:
-    """The line NO CHANGES."""
+    """Stands for the line `NO CHANGES`, with which a model answers that no file needs an edit."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Stray:
-    """The end of a block that never began."""
+    """A line such as `>>>>>>> REPLACE` in a model's reply, for which no block was opened."""
 
     line: str
 
@@ -417,7 +417,10 @@ def _places(lines: Sequence[str], search: Sequence[str]) -> list[int]:
 
 
 def nearest_lines(lines: Sequence[str], search: Sequence[str]) -> str:
-    """Return the lines that come nearest to the search, numbered from 1; nothing where none is like it."""
+    """Return the numbered lines of a file that most resemble a SEARCH text which did not match.
+
+    The result is empty if no line resembles it.
+    """
     lines = [line[:MAX_NEAREST_CHARS] for line in lines]
     search = [line[:MAX_NEAREST_CHARS] for line in search[:MAX_NEAREST_LINES]]
     matcher = SequenceMatcher(None, lines, search, autojunk=False)

@@ -53,7 +53,8 @@ class FailoverAgent(Agent):
 
     @override
     async def work(self, context: Context) -> Answer:
-        """
+        """Ask the role's providers in turn, within the task's deadline, and return the first usable answer.
+
         Raises:
             ModelUnavailable: no provider can be asked now: the task waits, without using up an attempt.
             Relocated: another worker may have the key or the connection that this one lacks.

@@ -19,7 +19,10 @@ MAX_DIFF_LINES = 4_000
 
 
 def feedback_parts(title: str, items: Sequence[str]) -> list[str]:
-    """Format reasons, cut to the limits of their number and length; nothing if there are none."""
+    """Return a prompt's part that lists why an earlier answer was refused; an empty list without `items`.
+
+    The number and the length of the items are limited.
+    """
     kept = [_clipped(item) for item in items[:MAX_FEEDBACK_ITEMS]]
     if len(items) > len(kept):
         kept.append(f"({len(items) - len(kept)} more are left out)")
@@ -95,7 +98,10 @@ def _as_in_diff(content: bytes | None) -> list[str]:
 
 
 def delimiter_id(context: Context) -> str:
-    """Return the id that delimiters need if the task's texts have lines like them; else empty."""
+    """Return the id that a model must append to the delimiters of its edit blocks; empty if none is needed.
+
+    One is needed if the task's goal or files have lines that look like delimiters, such as `=======`.
+    """
     theirs = context.merge.theirs if context.merge is not None else None
     files = (context.file, *context.others, theirs, context.base)
     texts = (

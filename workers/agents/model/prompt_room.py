@@ -18,7 +18,7 @@ MAX_NAMED = 50
 
 @dataclass(frozen=True, slots=True)
 class Fitting:
-    """A part of a prompt that fits."""
+    """A part of a prompt, cut to the available room, with a count of the files that were left out."""
 
     text: str = ""
     left_out: int = 0

@@ -340,5 +340,5 @@ def _plan(context: Context, work: PlanWork) -> list[str]:
 
 
 def opening(prompt: Prompt, more: str = "") -> tuple[Message, ...]:
-    """Return the beginning of a conversation, with what is added to its last message."""
+    """Return the messages of a first request to a model, with `more` appended to the prompt's own message."""
     return (*prompt.before, Message("user", f"{prompt.message}\n\n{more}" if more else prompt.message))

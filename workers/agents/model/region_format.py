@@ -157,7 +157,9 @@ def _number(block: Delimited) -> int:
 
 
 def content_of(merge: PartialMerge, filled: Mapping[int, Sequence[str]]) -> bytes:
-    """Return the merged file. Lines that a side has keep their bytes, new ones get the end that most have.
+    """Return the merged file, in which each conflicting region is replaced by its lines from `filled`.
+
+    A line that either side has keeps its bytes. A new line gets the file's usual line ending.
 
     Raises:
         Unwritable: a line holds what the file's encoding can't hold.

@@ -50,7 +50,7 @@ SUMMARY = re.compile(r"SUMMARY:\s*(.*)")
 
 @dataclass(frozen=True, slots=True)
 class FoundItem[T]:
-    """An item that a format's reader has found at the beginning of some lines."""
+    """An edit block or a JSON object that was parsed from a model's reply, with the lines that it spans."""
 
     item: T
     lines: int

@@ -25,7 +25,7 @@ AROUND = 3
 
 @dataclass(frozen=True, slots=True)
 class Earlier:
-    """A turn of an earlier conversation."""
+    """The prompt's context and the model's answer from a task's earlier round, rebuilt from its proposal."""
 
     context: Context
     """The context of the earlier prompt."""
@@ -34,7 +34,10 @@ class Earlier:
 
 
 def earlier(context: Context) -> Earlier | None:
-    """Return the turn that a task continues from; None if there is none, or blocks can't express it."""
+    """Rebuild the context and the model's answer of the task's earlier round, to continue that conversation.
+
+    Return None if there is no earlier proposal, or if edit blocks can't express it.
+    """
     former = context.former
     if former is None or not kind_of(context.task.work).is_authored:
         return None

@@ -40,7 +40,7 @@ SUFFIXES = (".py", ".pyi")
 
 
 class MapStore(Protocol):
-    """Stores maps. Every method may raise Unavailable."""
+    """Stores the repository map that each round of a task was shown. Every method may raise `Unavailable`."""
 
     async def get(self, task: Task, tokens: int) -> RepoMap | None:
         """Return the map that this round of a task was shown."""

@@ -35,7 +35,7 @@ _PATH = re.compile(r"[\w./-]+")
 
 @dataclass(frozen=True, slots=True)
 class Ranked:
-    """A definition of a file, by its number there."""
+    """A definition in the result of `rank`, with its file and its index among that file's definitions."""
 
     path: str
     number: int

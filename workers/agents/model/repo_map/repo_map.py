@@ -26,7 +26,7 @@ LISTED_SHARE = 4
 
 
 class Line(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A definition on the map. It comes after the classes that enclose it."""
+    """One line of a repository map, such as `def area(self): ...`. It follows the classes that enclose it."""
 
     path: str
     line: int
@@ -34,7 +34,10 @@ class Line(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class RepoMap(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
-    """The candidates for a task's view of its repository, before the room in the prompt is known."""
+    """The definitions and paths that a task's prompt may show of its repository, the most relevant first.
+
+    `show` cuts them to the room that the prompt has left.
+    """
 
     tokens: int
     """The map's token budget in a prompt."""

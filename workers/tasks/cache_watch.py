@@ -14,7 +14,7 @@ _FOLDERS = (CHECKOUTS_FOLDER, "git", "history", "prepared")
 
 @contextmanager
 def watching_cache(cache: Path | None) -> Iterator[Callable[[], None]]:
-    """Yield a function that raises `CacheEmptied` if that has happened since the block began."""
+    """Yield a function that raises `CacheEmptied` if a folder of `cache` is removed during the block."""
     if cache is None:
         yield lambda: None
         return

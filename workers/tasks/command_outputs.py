@@ -1,7 +1,8 @@
 """Stores the whole output of the `prepare`, checks and tests that a round has run, for `convoy output`.
 
-It is stored on `results` like a draft, in parts and for as long, but under an id of its own. The gate records
-several runs for one round, and a draft replaces the one before it, so each is stored with the earlier runs.
+The output is stored on the topic `results` like a draft, in parts and for as long, but under an id of its
+own. A new draft replaces the one before it, and the gate records several runs for one round. So each run's
+output is stored together with that of the earlier runs.
 """
 
 import asyncio
@@ -43,7 +44,10 @@ class CommandOutputs:
     _locks: WeakValueDictionary[str, asyncio.Lock] = field(default_factory=WeakValueDictionary)
 
     def counting_installs(self, task: Task) -> CommandLog:
-        """Return a log that reports each run of `prepare` to a task's job. Only `recording` stores one."""
+        """Return a `CommandLog` that reports each run of `prepare` to the task's job.
+
+        The log's output is not stored. Use `recording` for that.
+        """
         return CommandLog(on_prepare=partial(self._report_prepare, task))
 
     @asynccontextmanager

@@ -60,7 +60,9 @@ class HeldProposals:
     records: Records
 
     async def read(self, workspace: str, held: HeldProposal) -> Proposed:
-        """Return a proposal with its edits relative to `held.snapshot`, so they show all that it overwrites.
+        """Read a held proposal from the log, with its edits restated against the files of `held.snapshot`.
+
+        The edits then show everything that the proposal would overwrite.
 
         Raises:
             AgentError: the record was erased.
@@ -115,7 +117,11 @@ class HeldProposals:
         return await asyncio.to_thread(all, same)
 
     async def release(self, task: Task, work: ReleaseWork) -> Proposed:
-        """Return an accepted proposal in the form that can land, or its rework in one that is held again."""
+        """Return a held proposal that was accepted as a new proposal, which may now land.
+
+        If it was reworked since, the reworked version is returned. That is held for review again if it adds
+        or removes other lines than the accepted one.
+        """
         approval = work.approval
         proposed = await self.read(task.workspace, approval.held)
         if work.reworked is not None:

@@ -1,4 +1,8 @@
-"""Times a task's wait for `judge_wait`. The engine does the retries, and no deadline runs meanwhile."""
+"""Limits how long a task is retried while a service, such as a git remote, is unavailable.
+
+This module measures the wait, and `judge_wait` decides whether it goes on. The engine does the retries, and
+no deadline runs meanwhile.
+"""
 
 import asyncio
 from typing import override
@@ -20,7 +24,10 @@ _DOUBT = "doubtful refusal"
 
 
 class PartlyDone(DoubtfulRefusal):
-    """A doubtful refusal has stopped a part of a task. If it lasts, `payload` is the task's outcome."""
+    """A git remote has refused a part of a task, in a way that may only be an outage.
+
+    The task is retried. If the refusal lasts, `payload` becomes the task's outcome.
+    """
 
     def __init__(self, refusal: DoubtfulRefusal, payload: ProposalPayload) -> None:
         super().__init__(refusal.field, refusal.reason, refusal.remedy)
@@ -28,7 +35,10 @@ class PartlyDone(DoubtfulRefusal):
 
 
 async def may_wait(jobs: Jobs | None, task: Task) -> bool:
-    """Return whether a task may pause. A command without a job shows no notice, and a cancelled job ends."""
+    """Return whether a task may wait for an outage to end: only if it has a job that is not being cancelled.
+
+    A command without a job would show no notice of the wait.
+    """
     if not task.job_id:
         return False
     job = await jobs.job(task.job_id) if jobs else None
@@ -36,7 +46,7 @@ async def may_wait(jobs: Jobs | None, task: Task) -> bool:
 
 
 class OutageLimit(Executor):
-    """Passes on the outages of another executor, until a task has waited long enough."""
+    """Wraps an executor: re-raises an outage so that the task is retried, and fails it if that lasts."""
 
     def __init__(self, executor: Executor, jobs: Jobs | None) -> None:
         self._executor = executor

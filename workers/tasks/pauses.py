@@ -43,7 +43,7 @@ class Pauses:
             raise full
 
     def check_failure(self, task: Task, error: OSError | None = None) -> None:
-        """Raise `DiskFull` if a task's failure may be that of a disk, which must not cost it a round."""
+        """Raise `DiskFull` if a full disk may have caused a task's failure, so that it loses no round."""
         if full := find_full_disk(self.folders):
             raise full
         # The repository may be on another disk. A sandbox's own room is a limit that no waiting lifts.
@@ -51,7 +51,11 @@ class Pauses:
             raise DiskFull(f"the disk of the repository is full: {error}")
 
     async def is_paused(self, task: Task) -> bool:
-        """Return whether a running task's clock is paused, since the task may be unable to finish."""
+        """Return whether a running task's time limit is suspended, since it may be unable to finish.
+
+        That is so while the broker is down, or a disk's reserve is used up. A full disk is also reported to
+        the task's job.
+        """
         if self.is_broker_down():
             return True
         if task.role not in SERVICE_ROLES and (full := find_full_disk(self.folders)):

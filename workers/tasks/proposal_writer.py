@@ -63,11 +63,11 @@ class ProposalWriter:
         return self.of_round(task.workspace, task.job_id, task.task_id, task.round, payload)
 
     def further(self, task: Task, task_id: str, payload: ProposalPayload) -> ProposalRecord:
-        """Return a record that a task needs besides its answer, with a task id of its own."""
+        """Return an extra record for the workspace and job of `task`, as round 1 of another `task_id`."""
         return self.of_round(task.workspace, task.job_id, task_id, 1, payload)
 
     def ownerless(self, workspace: str, task_id: str, payload: ProposalPayload) -> ProposalRecord:
-        """Return a record that belongs to no job: it counts whichever job ends."""
+        """Return a record for the log of proposals without a job id, so that no job's end affects it."""
         return self.of_round(workspace, "", task_id, 1, payload)
 
     def of_round(
@@ -87,7 +87,10 @@ class ProposalWriter:
         return Outgoing(self.topic, record.workspace, self.encode(record))
 
     async def list_base(self, record: ProposalRecord) -> None:
-        """Write the parts of the base tree that the fold needs before a record: see `base_tree`."""
+        """Before a proposal, write `BaseListed` records for its paths that the workspace has not listed yet.
+
+        The fold refuses edits of a path whose entry in the base commit it lacks: see `base_tree`.
+        """
         proposed = record.payload
         if not isinstance(proposed, Proposed) or not (proposed.edits or proposed.carried):
             return
@@ -136,7 +139,10 @@ class ProposalWriter:
         await self._report(task, fact_id, delayed)
 
     async def report_prepare(self, task: Task, reason: str, *, is_gate: bool = False) -> None:
-        """Write to the log of a task's job that `prepare` runs. Unlike a delay, each run counts."""
+        """Write a `TaskDelayed` record to the log of the task's job, to report that `prepare` is running.
+
+        Each run gets a record id of its own, so the job counts all of them.
+        """
         run = TaskDelayed(
             task_id=task.task_id,
             round=task.round,
@@ -158,7 +164,7 @@ class ProposalWriter:
         await self._report(task, turn_id, begun)
 
     async def report_expired_cache(self, task: Task, nano_usd: int, is_of_earlier_turn: bool) -> None:
-        """Write to the log of a task's job what a call has paid for an expired cache."""
+        """Write to the job's log how much more a model call has cost because the prompt cache expired."""
         expiry_id = ids.derived("expired cache", task.task_id, self.source, self.now())
         expired = CacheExpired(
             task_id=task.task_id,
@@ -179,7 +185,7 @@ class ProposalWriter:
         await self._report(task, fact_id, NoteShared(task_id=task.task_id, text=text))
 
     async def report_pause(self, task: Task, pause: WorkPaused) -> None:
-        """Write to the log of a task's job that its deadlines are to wait."""
+        """Write a `WorkPaused` record to the log of the task's job, which suspends the job's deadlines."""
         await self._report(task, ids.derived("pause", task.task_id, self.source, self.now()), pause)
 
     async def report_checking(self, task: Task) -> None:

@@ -54,7 +54,11 @@ class QueueReports:
 
     @contextmanager
     def running(self, record: Record, task: Task) -> Iterator[None]:
-        """Note that a task has a slot. The gate keeps its slot for as long as it has changes to check."""
+        """Count a task as running in one of the worker's slots while the `with` block lasts.
+
+        It is taken to hang after `HANGS_AFTER` times its time limit. The gate's task never is, since it keeps
+        its slot for as long as it has changes to check.
+        """
         lane = record.partition, record.key
         is_gate = kind_of(task.work).is_shared
         seconds = math.inf if is_gate else HANGS_AFTER * (task.time_limit + GRACE_SECONDS)
@@ -69,7 +73,7 @@ class QueueReports:
 
     @contextmanager
     def holding_back(self, record: Record) -> Iterator[None]:
-        """Count a task as waiting, although it has a slot."""
+        """Report a task to its job as waiting while the `with` block lasts, although the task has a slot."""
         self._held_back.append(record)
         try:
             yield
@@ -78,7 +82,10 @@ class QueueReports:
 
     @property
     def is_slot_wanted(self) -> bool:
-        """Whether a job is waiting for a slot, other than the jobs whose tasks are held back."""
+        """Whether the tasks of some job wait for a slot of this worker.
+
+        A job that has a task in `holding_back` does not count.
+        """
         return bool(self._jobs.keys() - {record.headers.get(JOB_HEADER) for record in self._held_back})
 
     async def report(self, records: Sequence[Record]) -> None:

@@ -42,7 +42,11 @@ class _Branch:
 
 
 class RefWatch:
-    """The watch of one worker. Its agents share their looks, and it reports one commit at a time."""
+    """Polls the user's branch for all agents of one worker, and reports each new commit to their job.
+
+    The agents of a job share one read. The next commit is reported only when the job has decided on the last
+    one.
+    """
 
     def __init__(self, writer: ProposalWriter) -> None:
         self._writer = writer
@@ -50,7 +54,11 @@ class RefWatch:
         self._branches = LRUCache[tuple[str, str], _Branch](_MAX_JOBS)
 
     async def catch_up(self, task: Task) -> None:
-        """Wait until the tip of the branch is in the task's workspace, or is left for the job's end."""
+        """Read the user's branch, and wait until the job has decided on any new commit there.
+
+        The job takes the commit into the workspace, or leaves it for its end. The wait ends after half of the
+        task's time limit.
+        """
         with suppress(TimeoutError):  # the agent then gets the commit while it works
             async with asyncio.timeout(task.deadline_seconds / 2):
                 await self._look(task, loop_time())

@@ -30,7 +30,10 @@ _reprieve = ContextVar[_Reprieve]("reprieve")
 
 
 def defer_deadline(seconds: float) -> None:
-    """Give the calling work at least this long to hand back an outcome that it has reached in time."""
+    """Keep the enclosing `run_while` from cancelling the calling work at its deadline for the next `seconds`.
+
+    Work that has finished in time uses this to store and return its outcome.
+    """
     _reprieve.get(_Reprieve()).until = asyncio.get_running_loop().time() + seconds
 
 

@@ -432,7 +432,10 @@ def _settle_owner(task: Task, error: Exception) -> FailureOwner:
 
 
 async def is_awaited(workspaces: WorkspaceFiles, task: Task) -> bool:
-    """Return whether the task's round, or its try to merge, has no answer yet."""
+    """Return whether a task still needs to be done: its round, or its attempt at a merge, has no outcome yet.
+
+    It does not if its job has ended, except for the kinds of work that follow a job's end.
+    """
     known = await workspaces.round(task.workspace, task.task_id)
     if known.number > task.round or (known.number == task.round and known.answer is not None):
         return False

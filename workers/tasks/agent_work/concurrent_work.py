@@ -1,4 +1,4 @@
-"""Reads what has landed in the files of some edits while their agent worked, and what they undo of it."""
+"""Reads the changes that others have landed while an agent worked, to find those that its edits undo."""
 
 import asyncio
 import dataclasses
@@ -38,7 +38,9 @@ async def read_concurrent_work(
     edits: Sequence[Changed],
     contents: Mapping[str, bytes],
 ) -> ConcurrentWork:
-    """Read the histories of the files that the steps change, and that the edits change or may have code from.
+    """Read the versions through which others' changes have taken the files that an agent has edited.
+
+    Files from which code may have moved into the edited ones are read too.
 
     `steps` are the changes since the agent began, and `edits` are on top of the last one. `contents` holds
     the blobs that the workspace may lack.
@@ -90,13 +92,16 @@ async def _read_contents(
 
 
 def list_notices(work: ConcurrentWork, last: int) -> set[Notice]:
-    """Return a notice for each change up to the `last` one, for an agent that was shown all of them."""
+    """Return a `Notice` for each file and change in `work`, up to change number `last`.
+
+    Use it for an agent that was shown all of these changes.
+    """
     versions = (version for history in work.histories.values() for version in history[1:])
     return {make_notice(version) for version in versions if version.change <= last}
 
 
 def notices_of(undoings: Iterable[Undoing]) -> set[Notice]:
-    """Return each change that a file lacks, with the path that the file had in it."""
+    """Return a `Notice` for each change that an agent's files would undo, with the path in that change."""
     return {make_notice(after) for undoing in undoings for _, after in undoing.changes}
 
 
@@ -136,7 +141,10 @@ async def read_earlier_start(records: Records, task: Task) -> int | None:
 
 
 async def record_rework(files: FileReader, task: Task, proposed: Proposed, began: int) -> Proposed:
-    """Record what a proposal undoes of the changes since `began`, all of which its agent was shown."""
+    """Return a reworked proposal with `notices` and `overlaps` for the changes of others that it alters.
+
+    These are changes after snapshot `began`. The proposal's agent was shown all of them.
+    """
     changes = await files.workspaces.changes(task.workspace, began, proposed.snapshot)
     own = {change.number for change in changes if change.task_id in task_ids(task)}
     edits = [Changed(edit.path, edit.base, edit.result) for edit in proposed.edits]

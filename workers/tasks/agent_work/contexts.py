@@ -1,4 +1,7 @@
-"""Reads the context of an agent without a checkout: files, an earlier proposal, or a held one."""
+"""Builds the `Context` for an agent without a checkout: all that it is shown for one task.
+
+That is the task's files, its proposal of an earlier round, or the held proposal that it reviews or tests.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -13,7 +13,10 @@ MAX_QUEUED_JOBS = 10_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobBounds:
-    """The defaults allow every job."""
+    """An operator's limits on jobs: their repositories, branches and priority, and their number per owner.
+
+    The defaults allow every job.
+    """
 
     places: AllowedPlaces = field(default_factory=AllowedPlaces)
     priority: int = MAX_PRIORITY
@@ -23,9 +26,10 @@ class JobBounds:
     """The most jobs of one owner that wait for room among the open ones; 0: such jobs are refused."""
 
     def check(self, spec: JobSpec) -> None:
-        """Raise `BadInput` if a job names anything outside the bounds.
+        """Raise `BadInput` if the operator does not allow a job's repository, branch, remote URL or priority.
 
-        Only the git worker knows the remotes of a clone, and the branch of a job that names none.
+        A remote that is given by name is not checked here, nor is the branch of a job that names none. Only
+        the git worker knows those.
         """
         self.places.check_repository(spec.repository)
         if spec.branch:
@@ -45,7 +49,7 @@ class JobBounds:
         return not self.open_jobs or len(open_jobs) < self.open_jobs
 
     def fitting(self, waiting: Sequence[str], open_jobs: Sized) -> Sequence[str]:
-        """Return the first of the waiting jobs, as many as an owner with these open jobs may start."""
+        """Return an owner's first `waiting` jobs, as many as may start beside the `open_jobs`."""
         if not self.open_jobs:
             return waiting
         return waiting[: max(0, self.open_jobs - len(open_jobs))]

@@ -49,7 +49,7 @@ Wrap = Callable[[Role, Provider], Provider]
 
 
 def bare(role: Role, provider: Provider) -> Provider:
-    """Return the provider without safeguards."""
+    """Return `provider` unchanged. Pass this as `wrap` to call a model without any safeguards around it."""
     return provider
 
 

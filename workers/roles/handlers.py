@@ -95,7 +95,7 @@ class WorkerFleet(Protocol):
 
 
 class RunnerPool(NamedTuple):
-    """Connects a runner to the others of its pool, and to the metrics of its process."""
+    """What a runner needs to share pieces of checks with the rest of its pool, and to report metrics."""
 
     board: RunnerBoard
     is_well: Callable[[], bool]
@@ -124,7 +124,10 @@ class Handlers:
         self.writer = self.fleet.writer(self.agent_id, self.workspaces, self.waiters)
 
     def for_service(self, role: str, describe: Describe, pool: RunnerPool | None = None) -> TaskHandler:
-        """Build the handler of a service role. Call it in a running event loop."""
+        """Build the handler for a built-in role without an agent: git, merge or runner.
+
+        Call this in a running event loop.
+        """
         if role == GIT_ROLE:
             return self.for_executor(self._git_tasks(describe))
         if role == MERGE_ROLE:

@@ -1,4 +1,4 @@
-"""Pools: sets of runners and agents' workers that have the tools of some repositories."""
+"""Routes the tasks of each repository to a pool: a set of workers that have that repository's tools."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""Finds the toolchains that a worker's settings show to its sandboxes."""
+"""Finds the toolchains that a worker makes available in its sandboxes, from its environment and settings."""
 
 import os
 

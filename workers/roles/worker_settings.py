@@ -17,7 +17,10 @@ from codeconvoy.workers.sandbox.limits import CHECK_MEMORY_MEGABYTES, OVERLAY_FI
 
 @dataclass(frozen=True, slots=True, kw_only=True, repr=False)
 class SandboxSettings:
-    """The settings that add to what sandboxes see and keep. See the fields of `Settings`."""
+    """A worker's settings for its sandboxes, such as the extra paths, variables and mirrors that they get.
+
+    Each is documented at its field in `Settings`.
+    """
 
     paths: tuple[str, ...] = ()
     variables: tuple[str, ...] = ()

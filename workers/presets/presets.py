@@ -115,7 +115,10 @@ class Instructions(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 class Preset(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """How a program is run as an agent. The texts have places to fill in: see `presets.toml`."""
+    """How one coding agent, such as Claude Code, is run: its command line, environment, files and events.
+
+    The strings hold placeholders such as `{message}`, which `presets.toml` explains.
+    """
 
     title: str
     program: str
@@ -241,7 +244,11 @@ class Start(msgspec.Struct, frozen=True, kw_only=True):
 def start_of(
     preset: Preset, places: PresetValues, instructions: Sequence[str] = (), pictures: Sequence[Picture] = ()
 ) -> Start:
-    """Fill in a preset. `instructions` are the arguments that pass the standing instructions."""
+    """Return the command line, environment, files and stdin for one run of a preset's program.
+
+    `places` has the values of the preset's placeholders. `instructions` are the arguments that pass the
+    standing instructions.
+    """
     values = {name: getattr(places, name) for name in places.__struct_fields__}
     groups = {
         "{resume}": preset.resume if places.session else (),
@@ -302,7 +309,7 @@ def presets() -> Mapping[str, Preset]:
 
 
 def of_all_presets(part: Callable[[Preset], Iterable[str]]) -> tuple[str, ...]:
-    """Return the entries that the presets have for one key, in their order and without repeats."""
+    """Call `part` on each preset, and return all the strings that it gives, in order and without repeats."""
     return tuple(dict.fromkeys(entry for preset in presets().values() for entry in part(preset)))
 
 

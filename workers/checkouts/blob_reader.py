@@ -15,7 +15,10 @@ from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 
 
 class BlobReader:
-    """Applies the `.gitattributes` as the program has left them. It serves one listing of a checkout."""
+    """Reads a checkout's touched files as git blobs, under the `.gitattributes` that the program has left.
+
+    Make a new reader for each listing of the checkout.
+    """
 
     def __init__(self, directory: Directory, tree: SnapshotTree, listing: Listing, touched: Set[str]) -> None:
         """Evaluate the attributes of the `touched` files: those that may differ from the snapshot."""

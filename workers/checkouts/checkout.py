@@ -75,7 +75,10 @@ class Checkout:
 
     @property
     def secrets(self) -> SharedSecrets:
-        """The secrets that must not be among the edits. Replace them if the sandbox has shared files."""
+        """The secrets that the program's edits must not contain.
+
+        Set this property if the user shares files that git ignores with the sandbox.
+        """
         return self._work.secrets
 
     @secrets.setter
@@ -89,9 +92,10 @@ class Checkout:
         return self.tree.contents.read(entry.blob)
 
     async def collect(self, limit: int = MAX_PROPOSAL_BYTES) -> Collected:
-        """Collect the program's edits and reads so far, with up to `limit` bytes of contents.
+        """Return the program's edits so far, with up to `limit` bytes of contents, and the files it read.
 
-        Call it now and then while the program works: a later search hides that a file was opened by itself.
+        Call this now and then while the program works. Otherwise a later search through all files hides that
+        the program has opened one of them on purpose.
 
         Raises:
             AgentError: the program has made too many files.
@@ -103,7 +107,10 @@ class Checkout:
         return collected
 
     def note_step(self, step: str, directory: str) -> None:
-        """Remember the files that a step of the program names. It has started in `directory`."""
+        """Remember the files that one of the program's commands or tool calls names in its text, `step`.
+
+        Relative paths count from `directory`.
+        """
         paths = set(paths_in_step(step, directory))
         self._step_paths |= paths
         paths.update(os.path.join(directory, word.strip("'\";")) for word in step.split())
@@ -114,7 +121,10 @@ class Checkout:
         return find_ignored(self._work, collected, self._step_paths.copy())
 
     def find_dropped(self, collected: Collected, kept: Collection[str]) -> set[str]:
-        """Return the ignored paths with new or changed files besides the kept ones. Reads folders."""
+        """Return the paths that git ignores and in which the program has written files other than `kept`.
+
+        Those files are lost with the checkout. Reads folders.
+        """
         return find_dropped(self._work, collected, kept)
 
     async def move_to(self, number: int, *, all_rules: bool = False, follows_moves: bool = False) -> Moved:
@@ -139,7 +149,7 @@ class Checkout:
         return moved
 
     async def install(self, prepared: Prepared, sandbox: Sandbox) -> None:
-        """Add the files that `prepare` has made. They are no edits."""
+        """Copy the files that the job's `prepare` has made into the checkout. They don't count as edits."""
         if self._overlay is None:
             self._work.upper = Directory(self.path)
             sandbox.on_close(self._work.upper.close)
@@ -156,7 +166,10 @@ class Checkout:
         await asyncio.sleep(TICK_SECONDS)  # every later change has a later time
 
     def ignore(self, paths: Collection[str]) -> None:
-        """Treat the files that a tool will create like those of `add_generated`."""
+        """Keep these paths, which a tool will create later, from counting as the program's edits.
+
+        As after `add_generated`, only `git add --force` makes them edits.
+        """
         self._work.known.expect_generated(paths)
         self.exclude(paths)
 
@@ -184,7 +197,7 @@ class Checkout:
         self._work.index.keep(files)
 
     def recall_reads(self, reads: Mapping[str, int]) -> None:
-        """Count files as read that the program knows from another checkout, until it reads them again.
+        """Count files as read that the program has read in an earlier checkout, until it rereads them.
 
         Args:
             reads: the snapshot in which it has read each file.

@@ -81,7 +81,7 @@ class Checkouts:
         outdated: Collection[str] = (),
         follows_moves: bool = False,
     ) -> tuple[Checkout, Mapping[str, str]]:
-        """Write a snapshot to an empty directory for a program that goes on from what it has left.
+        """Make a checkout in the empty directory `path` in which an agent continues its draft, `left`.
 
         Its edits are on top, unless they have landed.
 
@@ -148,7 +148,7 @@ class Checkouts:
         return rebased._replace(draft=moved)
 
     async def read_start(self, record: ProposalRecord) -> SnapshotTree:
-        """Return the snapshot that a draft's agent began with, and only its own changes on top."""
+        """Return the snapshot that a draft's agent began with, plus only its own landed changes."""
         draft = record.payload
         assert isinstance(draft, Proposed), "a draft holds edits"
         held = await self.snapshots.read(record.workspace, draft.start)

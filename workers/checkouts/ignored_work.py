@@ -93,7 +93,10 @@ def find_ignored(work: CheckoutFiles, collected: Collected, step_paths: Collecti
 
 
 def find_dropped(work: CheckoutFiles, collected: Collected, kept: Collection[str]) -> set[str]:
-    """Return the ignored paths with new or changed files besides the kept ones. A folder ends with `/`."""
+    """Return the paths that git ignores and in which the program has written files other than `kept`.
+
+    Those files are lost with the checkout. A folder's path ends with `/`.
+    """
     not_dropped = {*kept, *work.secrets.paths, *(edit.path for edit in collected.edits)}
     with Directory(work.path) as directory, contextlib.closing(IgnoreRules(work.tree.files)) as generated:
         # All writes are in the upper directory, which lacks the large shared folders of `prepare`.
@@ -135,7 +138,10 @@ class _Search:
                     yield path
 
     def find_dropped_at(self, root: str, kept: Collection[str]) -> str:
-        """Return the name under which an ignored path is reported; empty if it has no dropped file."""
+        """Return the path to report if the program has written files below the ignored `root`; else empty.
+
+        Files in `kept` don't count. The path is that of the file, or of a folder with `/` at its end.
+        """
         prepared_ns = self._work.known.prepared_at(root)
         for path, status in self._walk(root):
             if status.st_ctime_ns > prepared_ns and path not in kept:

@@ -51,7 +51,11 @@ class Overlay:
                             os.chown(name, -1, -1, dir_fd=at, follow_symlinks=False)
 
     def record_reads(self) -> None:
-        """Watch the shared files. If all reads are needed, unwatched ones are copied up for access times."""
+        """Start to record, with inotify, which files of the shared layer the program opens.
+
+        If all reads are needed, the files of folders that can't be watched are copied into the checkout,
+        where their access times show the reads.
+        """
         folders = self.layer.by_folder
         watched = self.opened.watch(self._path, self.layer.ranked_folders)
         copied = folders.keys() - watched if self.opened.is_exact else ()
@@ -74,7 +78,9 @@ async def mount_snapshot(
     *,
     needs_all_reads: bool = True,
 ) -> Overlay | None:
-    """Mount a layer near a snapshot, and the large prepared folders, in an empty sandbox.
+    """Mount a checkout of `tree` in an empty sandbox as an overlay, on shared files of a similar snapshot.
+
+    The large folders that `prepare` has made are mounted too.
 
     Without `needs_all_reads`, reads go unnoticed in the folders for which inotify has no room.
 

@@ -79,7 +79,11 @@ class CommitGraph:
 
     @classmethod
     def parse(cls, output: bytes, borrowed: pygit2.Repository) -> CommitGraph:
-        """Parse git's output. Of the `borrowed` commits, only those of moves hold the program's work."""
+        """Parse git's listing of a checkout's HEAD, stashes, branches and commits.
+
+        Commits that are in the shared repository, `borrowed`, are not the program's, and are left out. The
+        exception are those into which a move to a newer snapshot has joined the program's commits.
+        """
         head, stashes, branches, *records = (*output.split(b"\0"), b"", b"")
         commits = {
             match[1].decode(): OwnCommit(
@@ -111,7 +115,10 @@ class CommitGraph:
                 waiting += ((parent, False) for parent in (*reversed(parents), replaced.get(commit, "")))
 
     def find_fork(self, tip: str, merged: Container[str]) -> str:
-        """Return the newest of a tip and its first parents that is merged, or not the program's commit."""
+        """Return the commit at which a branch forks, by following first parents from `tip`.
+
+        That is the first commit that is in `merged`, or that the program has not made.
+        """
         unmerged = {name: own for name, own in self.commits.items() if name not in merged}
         while tip in unmerged:
             tip = next(iter(unmerged.pop(tip).parents), "")
@@ -138,13 +145,16 @@ class OwnCommits:
         """The time that git gets to read the checkout."""
 
     def note_move(self, old_tip: str, new_tip: str) -> None:
-        """Note that a move has rewritten the program's branch, so that the messages on it are kept."""
+        """Record that a move to a newer snapshot has replaced the tip of the program's branch.
+
+        The messages of the replaced commits can then still be found.
+        """
         if new_tip != old_tip and _ID.fullmatch(old_tip):
             self._replaced[new_tip] = old_tip
 
     @property
     def were_replaced(self) -> bool:
-        """Whether a move has joined commits of the program into one."""
+        """Whether a move to a newer snapshot has squashed commits that the program had made."""
         return any(old not in self._history.store.repo for old in self._replaced.values())
 
     async def run_git(self, script: str, stdin: str, limit: int, deadline: float) -> bytes:
@@ -214,7 +224,7 @@ class OwnCommits:
         return [text for text in messages if text and not text.startswith(MOVED_COMMITS)][:MAX_COMMITS]
 
     async def detached_at(self) -> str:
-        """Return the commit of the history for which the program has left its branch; else empty.
+        """Return the project's commit that the program has checked out instead of its branch; else empty.
 
         HEAD is detached at that commit, as during `git bisect`, or it is on a base branch or builds on one
         that lacks the snapshot. git runs only for a new commit on another branch than the first one.

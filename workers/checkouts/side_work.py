@@ -58,7 +58,10 @@ _MODES = {b"%06o" % number: mode for mode, number in GIT_MODES.items()}
 
 
 class _Range(NamedTuple):
-    """Two commits whose difference is work. `new` may also be "files", for those in the folder."""
+    """The two commits whose diff is the work in a stash, branch, worktree or clone.
+
+    `new` may also be the word "files", which stands for the current files in `folder`.
+    """
 
     place: str
     old: str

@@ -50,7 +50,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class _Found:
-    """A cache that fits a snapshot."""
+    """A stored build cache that a snapshot can use, with the differences from the files it was built from."""
 
     stored: Prepared
     build: Build
@@ -73,7 +73,7 @@ class WarmStart:
     async def find(
         cls, stored: PreparedCache, key: str, tree: SnapshotTree, prepared: Prepared | None
     ) -> WarmStart:
-        """Find the caches that can be trusted with a snapshot."""
+        """Find the stored build caches under `key` that a build of `tree` can safely start with."""
         warm = await asyncio.to_thread(cls._find, stored, key, tree, prepared)
         if warm.files and warm.files.outdated:
             # New files are backdated, and must still look newer than a cache that was stored just now.

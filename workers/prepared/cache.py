@@ -35,7 +35,7 @@ class PreparedCache:
         self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)  # it may hold private packages
 
     def find(self, key: str, accept: Callable[[Manifest], bool]) -> Prepared | None:
-        """Return the most recently used result with this key that is accepted."""
+        """Return the last used result of `prepare` under `key` whose manifest passes `accept`, or None."""
         for directory in self._newest_first(f"{key}.*"):
             with contextlib.suppress(FileNotFoundError):  # another process has just removed it
                 if (manifest := _read_manifest(directory)) and accept(manifest):

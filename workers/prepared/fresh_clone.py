@@ -1,4 +1,4 @@
-"""The place and the time of a run from scratch, which are as new as those of a `git clone`."""
+"""Makes a check from scratch look like one in a new `git clone`: at a new path, and with new file times."""
 
 import secrets
 import time
@@ -8,7 +8,10 @@ import msgspec
 
 
 class FreshClone(msgspec.Struct, frozen=True):
-    """A checkout that no other run has had. Its `prepare` and its commands share it."""
+    """The random path and the file time of the checkout in which a check runs from scratch.
+
+    The run's `prepare` and its commands share them. No other run has had them.
+    """
 
     path: str
     """The path in the sandbox. It is random, so that no agent can write it into a test."""

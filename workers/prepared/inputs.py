@@ -22,7 +22,11 @@ def input_globs(command: str, declared: Sequence[str], directory: str) -> tuple[
 def select_inputs(
     command: str, declared: Sequence[str], directory: str, tree: SnapshotTree
 ) -> dict[str, str]:
-    """Return the `versions` of the files that a command depends on. `declared` counts from `directory`."""
+    """Return the mode and blob id of each file of `tree` on which a `prepare` command depends, by path.
+
+    `declared` are the job's `prepare_inputs`, as globs relative to `directory`. Without them, the command's
+    default inputs count, or else all files.
+    """
     globs = input_globs(command, declared, directory)
     selected = tree.files.select(_matcher(globs)) if globs else tree.files
     return versions(tree, selected) | dict.fromkeys(tree.missing, "missing")

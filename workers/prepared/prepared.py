@@ -63,7 +63,7 @@ class Build(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Manifest(msgspec.Struct, frozen=True):
-    """Describes a stored result, or a build cache."""
+    """The metadata that is stored on disk beside a result of `prepare`, or beside a build cache."""
 
     inputs: str
     """A hash of the files that the result depends on; empty for a build cache."""
@@ -98,7 +98,7 @@ class Manifest(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True, weakref_slot=True)
 class Prepared:
-    """A stored result. It stays on disk as long as this object exists."""
+    """The cached files that a run of `prepare` has written. They stay on disk while this object exists."""
 
     directory: Path
     manifest: Manifest
@@ -112,14 +112,14 @@ class Prepared:
 
     @staticmethod
     def joined(parts: Sequence[Prepared], outdated: frozenset[str], built_ns: int) -> Prepared:
-        """Return a result together with build caches. Of two files at one path, the first is taken."""
+        """Combine a result of `prepare` and build caches. If several have a path, the first part wins."""
         first = parts[0]
         size = sum(part.manifest.size for part in parts)
         manifest = msgspec.structs.replace(first.manifest, size=size)
         return Prepared(first.directory, manifest, parts, outdated, built_ns)
 
     def with_part(self, part: Prepared) -> Prepared:
-        """Return these files together with further ones, which replace none of them."""
+        """Return this result combined with the files of `part`. If both have a path, this result wins."""
         return Prepared.joined((*(self.parts or (self,)), part), self.outdated, self.built_ns)
 
     @property
@@ -127,7 +127,7 @@ class Prepared:
         return [part.directory for part in self.parts or (self,)]
 
     def add_room(self, limits: Limits) -> Limits:
-        """Return the limits for a sandbox that also holds this result."""
+        """Return a sandbox's `limits` with its disk space raised by the size of this result."""
         return replace(limits, disk_bytes=limits.disk_bytes + self.manifest.size)
 
     async def install(self, sandbox: Sandbox) -> None:
@@ -157,12 +157,15 @@ class Prepared:
         await self.install(sandbox)
 
     async def install_downloads(self, sandbox: Sandbox) -> None:
-        """Add only the downloads in the home, for another run of the command."""
+        """Copy only the package managers' downloads into a sandbox's home, for a new run of `prepare`."""
         await self._add(sandbox, (HOME,))
         await sandbox.in_thread(keep_only_downloads, sandbox.home)
 
     def layers_beneath(self, sandbox: Sandbox, *tracked: FileTable) -> list[Path]:
-        """Return the layers that can be mounted beneath tracked files. `install` copies the others."""
+        """Return the folders of this result that can be mounted as overlay layers below the `tracked` files.
+
+        `install` copies the rest of the result.
+        """
         names = [path.name for layer in self._layers((CHECKOUT,)) for path in (layer / CHECKOUT).iterdir()]
         collides = any(name in files or files.has_folder(name) for name in names for files in tracked)
         return self._mountable(sandbox, (HOME,) if collides else (HOME, CHECKOUT))
@@ -198,7 +201,7 @@ class Prepared:
             raise AgentError(f"the files that `prepare` has made can't be copied: {reason}") from error
 
     def find(self, path: str) -> Iterator[Path]:
-        """Yield the places where a path of the sandbox may be stored."""
+        """Yield the two places in this result's directory at which a sandbox's `path` may be stored."""
         yield self.directory / LAYER / path.partition("/")[0] / path
         yield self.directory / COPIES / path
 

@@ -1,4 +1,4 @@
-"""Decides whether one version of a function has anything that the author of another has to see. Pure.
+"""Decides whether two versions of a function differ enough that an agent has to look at the other. Pure.
 
 These differences don't count:
 
@@ -51,7 +51,7 @@ class Code(NamedTuple):
 
 
 def read_code(syntax: Syntax, function: Node) -> Code:
-    """Return a function without its name."""
+    """Return a function's syntax tree to compare: without its name, comments, docstring and formatting."""
     name = function.child_by_field_name("name")
     children = (*list_decorators(syntax, function), *(one for one in function.children if one != name))
     return Code("function", parts=tuple(filter(None, (_read(syntax, child) for child in children))))
@@ -149,7 +149,7 @@ class VersionIndex:
             self._by_token.setdefault(min(lasting, key=uses.__getitem__), []).append(code)
 
     def has(self, new: Code, is_rename: IsRename) -> bool:
-        """Return whether a function has no news for one of the versions."""
+        """Return whether `new` equals an indexed version, apart from differences that don't count."""
         candidates = (old for token in _list_tokens(new) for old in self._by_token.get(token, ()))
         return any(not has_news(new, old, is_rename) for old in candidates)
 

@@ -1,4 +1,4 @@
-"""Finds the landed changes that an agent has met in some functions."""
+"""Finds the landed changes that have edited the same functions as an agent's merged work."""
 
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
@@ -25,7 +25,10 @@ class MetChange(NamedTuple):
 
     @property
     def needs_agent(self) -> bool:
-        """Whether the later agent has to read the merge. Nobody is paid to read a person's commit."""
+        """Whether the agent whose work was merged with this change gets a turn to read the merged function.
+
+        It gets none if the change is a person's commit, unless a merge rule has combined the two versions.
+        """
         return self.function.is_by_rule or not self.change.commit
 
 
@@ -62,7 +65,7 @@ async def _read_version(files: FileReader, workspace: str, paths: Iterable[str],
 
 
 def list_meetings(met: Iterable[MetChange], task_id: str, commit_title: str = "") -> Iterator[Meeting]:
-    """Yield the records of meetings that nobody has looked at.
+    """Yield a `Meeting` record for each function that two sides have changed, and that no agent has reread.
 
     Args:
         met: the other side.

@@ -61,7 +61,7 @@ class SourceFiles:
 
     @classmethod
     def read(cls, tree: Tree, read: Callable[[str], bytes]) -> SourceFiles:
-        """`read` returns the content of a blob."""
+        """Return the source files of a tree. The argument `read` returns the content of a blob by its id."""
         sources = (path for path, entry in tree.items() if entry.mode in TEXT_MODES and detect_language(path))
         return cls({path: read(tree[path].blob) for path in sources})
 
@@ -79,7 +79,11 @@ class SourceFiles:
         return bool(name) and any(self.find(name))
 
     def knows(self, path: str, function: Function, before: SourceFiles, after: SourceFiles) -> bool:
-        """Return whether these files have a function, apart from trifles. The other two show the renames."""
+        """Return whether these files have the same version of `function`.
+
+        The differences that `comparison` lists, such as comments, don't count. `before` and `after` are the
+        files around the change, and show which names it has renamed.
+        """
         if (function.node.text or b"") in self._files.get(path, b"") and not _has_decorators(function):
             return True
 
@@ -188,12 +192,18 @@ def _is_examined(file: MergedFile) -> bool:
 
 
 def has_changed(name: str, before: SourceFiles, after: SourceFiles) -> bool:
-    """Return whether one change has added a function of some name, or has edited it by more than trifles."""
+    """Return whether the change from `before` to `after` adds or edits a function called `name`.
+
+    Differences that `comparison` ignores, such as comments, don't count.
+    """
     return not all(before.knows(path, function, before, after) for path, function in after.find(name))
 
 
 def may_share_functions(file: MergedFile) -> bool:
-    """Return whether a merged file is worth reading all other changed files."""
+    """Return whether a merged file may have a function that both sides have changed.
+
+    This looks at that file alone. Only then do the other changed files have to be read.
+    """
     functions = list_functions(file.path, file.content) if _is_examined(file) else ()
     return bool(file.to_confirm) or any(_is_merged(function, "", file) for function in functions)
 

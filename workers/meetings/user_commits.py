@@ -1,6 +1,7 @@
-"""Finds the functions in which a result meets commits of the user's branch that it has not taken in yet.
+"""Finds the functions that both a result and the user's newer commits on their branch have changed.
 
-`convoy apply` merges those with git alone, and the summary is the last thing that the user reads before.
+`convoy apply` merges the two with git alone. So the summary, which the user reads before that, is the last
+chance to name these functions.
 """
 
 from collections.abc import Iterator, Sequence
@@ -30,7 +31,9 @@ from codeconvoy.workers.runtime.projection.protocol import Change
 def list_commit_meetings(
     repo: pygit2.Repository, base: str, result: str, head: str, pending: Sequence[Change]
 ) -> Iterator[Meeting]:
-    """Yield the meetings of a result's `pending` changes with the commits between `base` and `head`.
+    """Yield a `Meeting` for each function that both a `pending` change and the user's commits have changed.
+
+    `pending` are changes of the commit `result`. The user's commits are those between `base` and `head`.
 
     Raises:
         GitUnavailable: a partial clone lacks a content.

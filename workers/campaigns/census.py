@@ -13,7 +13,7 @@ _DIGEST_BITS = 52
 
 
 class Counted(NamedTuple):
-    """A problem with its digests."""
+    """One problem that a finder has listed, with the hashes by which records refer to it."""
 
     problem: Problem
     identity: int
@@ -27,7 +27,7 @@ class Counted(NamedTuple):
 
 
 class Census:
-    """A listing that can be compared with that of another tree."""
+    """All problems that a finder has listed on one tree, hashed so that two trees can be compared."""
 
     def __init__(self, listing: ProblemList, accepted: int = 0) -> None:
         self.accepted = accepted
@@ -64,7 +64,10 @@ class Census:
         return self.dropped.get(path, frozenset())
 
     def beyond(self, other: Census) -> Iterator[Counted]:
-        """Yield the problems that another tree lacks. Of equal ones in a file, these are the last."""
+        """Yield the problems that this census has and `other` lacks.
+
+        If a file has three equal problems here and one there, the last two are yielded.
+        """
         return (
             listed
             for listed in self.problems

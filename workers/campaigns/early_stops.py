@@ -36,7 +36,11 @@ class CountedTree(NamedTuple):
 
 
 def files_to_examine(before: Census, after: Census, changed: Collection[str]) -> list[str]:
-    """Return the changed files in which a syntax error could be found, if it would explain a lower count."""
+    """Return the changed files to test for a syntax error that may have stopped the finder early.
+
+    These are files that our parser can read, or about which the finder's filter drops suspect messages. There
+    are none if no problem has disappeared between `before` and `after`.
+    """
     if not any(before.beyond(after)):
         return []
     return sorted(path for path in changed if has_parser(path) or _has_suspect_message(before, after, path))
@@ -65,7 +69,10 @@ async def find_hidden_error(
 
 
 def needs_proof(before: Census, after: Census, changed: Collection[str]) -> bool:
-    """Return whether a hidden syntax error is so likely that our parser needs no control."""
+    """Return whether a file that our parser rejects is taken to hide problems, without a control run.
+
+    It is if problems have disappeared from unchanged files, if none is left, or if the finder has a pipe.
+    """
     reaches_others = any(listed.problem.path not in changed for listed in before.beyond(after))
     return reaches_others or not after.problems or has_pipe(after.command)
 
@@ -76,7 +83,10 @@ def has_parser(path: str) -> bool:
 
 
 def broken_files(old: SnapshotTree, new: SnapshotTree, paths: Iterable[str]) -> list[str]:
-    """Return the files that seem to have a new syntax error. This blocks."""
+    """Return those of `paths` that our parser rejects in the `new` tree, but did not reject in the `old` one.
+
+    This is a blocking call, so run it on a thread.
+    """
 
     def was_sound(path: str) -> bool:
         # A new file of data may be a template or a fixture.

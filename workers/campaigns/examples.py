@@ -1,4 +1,7 @@
-"""Reads the changes of a campaign's example: its groundwork, or its pilot."""
+"""Reads the earlier changes that a campaign's agents are shown as an example to follow.
+
+They are those of the groundwork, which prepares the campaign's tasks, or else of the pilot: its first tasks.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -23,7 +26,10 @@ async def _changes_of(files: FileReader, example: Example) -> list[Change]:
 
 
 async def holds_example(files: FileReader, example: Example, tree: SnapshotTree) -> bool:
-    """Return whether a tree has an example's work. Its branch may have been deleted, or its job undone."""
+    """Return whether `tree` still contains the changes that a campaign's agents are shown as their example.
+
+    Their branch may have been deleted since, or their job undone.
+    """
     edits = [file for change in await _changes_of(files, example) for file in change.files]
     before = {file.path: file.before for file in reversed(edits)}
     # People may have edited the old files since, so only new ones are sure signs.

@@ -47,7 +47,10 @@ class PipedTool(NamedTuple):
 
 
 def keeping_tools(command: str) -> str:
-    """Return a command with the same output and statuses, whose tools also write both to the home."""
+    """Rewrite a finder's shell command so that each tool before a pipe also saves its output and exit status.
+
+    They go to files in the sandbox's home. The command's own output and statuses stay the same.
+    """
     output = f'"$convoy_home"/{_OUTPUT.format("$convoy_run")}'
     insertions = list[tuple[int, str]]()
     for number, span in enumerate(_tool_spans(command)):
@@ -65,7 +68,10 @@ def keeping_tools(command: str) -> str:
 
 
 def read_tools(command: str, read: Callable[[str], str]) -> list[PipedTool]:
-    """Return the runs of the tools. `read` returns a file of the home, or nothing if it is absent."""
+    """Return the command, exit status and output of each tool run that `keeping_tools` has saved.
+
+    `read` returns the text of a file in the sandbox's home, or an empty string if the file is absent.
+    """
     script = without_shell_call(command)
     tools = {str(number): script[span].strip() for number, span in enumerate(_tool_spans(script))}
     return [
@@ -81,7 +87,10 @@ def is_compound(tool: str) -> bool:
 
 
 def has_text_command(tool: str) -> bool:
-    """Return whether a tool's status may be that of a search, which fails if it finds nothing."""
+    """Return whether a part of a pipe has a command such as `grep` or `cat`, which only passes text on.
+
+    Its exit status may then be that of a search, which fails if it finds nothing.
+    """
     return _TEXT_COMMAND.search(_own_words(tool)) is not None
 
 

@@ -1,4 +1,6 @@
-"""Tests whether a finder can still see, after a change with which files have lost all their problems.
+"""Tests that files are really fixed, by planting problems in them and checking that the finder lists those.
+
+This is done after a change with which some files have lost all their problems.
 
 A script may drop the message with which its tool stops or skips a file. Nothing in its output shows that, so
 the finder runs on throwaway trees, until it reacts to one of these:
@@ -49,7 +51,10 @@ class _Samples(NamedTuple):
 
 
 def files_to_confirm(before: Census, after: Census, changed: Collection[str]) -> list[str]:
-    """Return the files that have lost all problems, if that needs a control. The changed ones come first."""
+    """Return the files that have lost all their problems, if the finder may merely have skipped them.
+
+    The `changed` files come first.
+    """
     # Only a script can hide that its tool skips one file: `early_stops` sees what a direct pipe drops.
     if not (before.may_be_chain or _may_have_stopped(before.problems, after.problems, changed)):
         return []
@@ -60,7 +65,10 @@ def files_to_confirm(before: Census, after: Census, changed: Collection[str]) ->
 async def find_unseen_file(
     count: Count, old: CountedTree, new: CountedTree, paths: Collection[str], changed: Collection[str]
 ) -> str | None:
-    """Return one of `files_to_confirm` in which the finder no longer lists a planted problem."""
+    """Plant problems in the files at `paths`, and return a file in which the finder no longer lists them.
+
+    Return None if there is no such file. `paths` come from `files_to_confirm`.
+    """
     for language in dict.fromkeys(map(_language, paths)):
         own = [path for path in paths if _language(path) == language]
         with suppress(UnreadableFinder):  # the finder does not hide this tool's failures

@@ -59,7 +59,10 @@ class PrintedPaths:
         return ""
 
     def package_at(self, printed: str) -> str:
-        """Return the folder of a package, whose start pnpm may have cut off; empty if there is none."""
+        """Return the folder of the monorepo's package whose path a finder has `printed`; else empty.
+
+        pnpm may have replaced the start of that path by `...`.
+        """
         if printed.startswith("..."):
             return _only([folder for folder in self._packages if folder.endswith(printed[3:])])
         folder = _join(self._directory, printed)
@@ -114,7 +117,10 @@ class PrintedPaths:
 
 
 def require_file(printed: str, resolve: Resolve) -> str:
-    """Return the file of a problem. No agent can fix one elsewhere, and to drop it would fake a success."""
+    """Return the repository's path for a file that a finder has `printed`, or raise `UnreadableFinder`.
+
+    No agent can fix a problem outside the repository, and to drop the problem would fake a success.
+    """
     if path := resolve(printed):
         return path
     reason = f"it lists a problem in {printed[:200]!r}, which is not a file of the repository"

@@ -66,7 +66,10 @@ _BUILD_STATE = ("go.mod", ".tsbuildinfo", ".eslintcache")
 
 
 class Finders:
-    """Runs each finder on a fresh copy of its tree. The gate's run on a batch also serves the next head."""
+    """Runs campaigns' finders, each on a fresh copy of its tree, and caches the problems by the tree's files.
+
+    So the gate's run on a batch of proposals also answers for the head after they have landed.
+    """
 
     def __init__(self, preparations: Preparations) -> None:
         self._preparations = preparations
@@ -142,7 +145,10 @@ class Finders:
 async def count_or_relocate(
     finders: Finders, finder: Finder, tree: SnapshotTree, seconds: float, log: CommandLog, *, is_fresh: bool
 ) -> Census:
-    """Count the problems of a tree that has landed. If the finder fails there, another worker may try."""
+    """Run a finder on a landed snapshot, and return its problems.
+
+    If the finder fails, this worker may be at fault, so the task may be handed to another worker.
+    """
     step = f"the finder on snapshot {tree.number}"
     count = partial(finders.count, finder, tree, seconds)
 

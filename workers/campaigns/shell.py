@@ -128,5 +128,5 @@ def ignores_missing_program(text: str) -> bool:
 
 
 def read_statuses(text: str) -> list[tuple[int, ...]]:
-    """Return the statuses of the commands of each pipe."""
+    """Parse the file `STATUSES`, and return the exit statuses of each pipe, such as `(1, 0)` for `a | b`."""
     return [tuple(map(int, line.split())) for line in dict.fromkeys(_PIPE_STATUSES.findall(text))]

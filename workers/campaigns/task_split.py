@@ -79,7 +79,10 @@ def answer_demand(census: Census, demand: Demand, snapshot: int) -> Found:
 
 
 def share_out(census: Census, demand: Demand) -> Iterator[Share]:
-    """Yield all tasks that could start, in their order. No problem is in two of them, or in an open one."""
+    """Split a finder's problems into the tasks that could start now, in the order of this module's list.
+
+    No problem is in two tasks, and none that an open task has claimed is given out.
+    """
     size = min(MAX_SIZE, max(MIN_SIZE, ceil((demand.start or len(census)) / PREFERRED_TASKS)))
     claims = set(demand.claims)
     failed = _latest_attempts(demand)

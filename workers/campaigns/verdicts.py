@@ -26,7 +26,7 @@ _RETURNS = (
 
 
 class ClaimedChange(NamedTuple):
-    """A proposal, as far as the finder's rule needs it."""
+    """A proposal of a campaign's task: the problems given to the task, and the lines that it edits."""
 
     claims: frozenset[int]
     paths: Collection[str]
@@ -176,7 +176,11 @@ def _in_written_lines(after: Census, new: Sequence[Problem], change: ClaimedChan
 
 
 def all_fix_their_own(before: Census, after: Census, changes: Sequence[ClaimedChange]) -> bool:
-    """Return whether one run shows that each of several changes may land. If not, they are judged apart."""
+    """Return whether one finder run on several changes together shows that each of them may land.
+
+    It does if no problem is new, and each change fixes a problem that only its own task was given. Otherwise
+    the changes are judged one by one.
+    """
     if before.is_partial or after.is_partial or any(after.beyond(before)):
         return False
     removed = list(before.beyond(after))

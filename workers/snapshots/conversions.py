@@ -64,7 +64,10 @@ class Conversions:
         return {path: self._known[path] for path in paths if self._known.get(path, _NONE) != _NONE}
 
     def on_disk(self, files: Files, contents: ContentFile) -> dict[str, Entry]:
-        """Return entries for the files that are converted, and add what they hold on disk to `contents`."""
+        """Return new entries for the files whose bytes in a checkout differ from their blobs, by LFS or CRLF.
+
+        The converted bytes are added to `contents`, under the keys that these entries have as their blob.
+        """
         converted: dict[str, Entry] = {}
         for path, how in self.find(files).items():
             entry = files[path]

@@ -66,7 +66,7 @@ def merge_edits(
     all_rules: bool = False,
     follows_moves: bool = False,
 ) -> tuple[Move, list[FileChange]]:
-    """Return edits of `old` as edits of `new`, with the plan of that merge."""
+    """Rebase `edits` from the snapshot `old` onto `new`. Return the plan of that merge, and the new edits."""
     mine = with_edits(old, edits)
     move = plan_move(old, new, {edit.path: edit for edit in edits}, all_rules, follows_moves)
     merged = []
@@ -88,7 +88,7 @@ def edits_between(before: SnapshotTree, after: SnapshotTree) -> list[FileChange]
 
 
 def cherry_pick(tree: SnapshotTree, before: SnapshotTree, after: SnapshotTree) -> SnapshotTree:
-    """Apply an agent's change, given as two snapshots, to an older one, except for conflicting files."""
+    """Return `tree` with the change from `before` to `after` applied, leaving out the files that conflict."""
     move, merged = merge_edits(edits_between(before, after), before, tree, follows_moves=True)
     return with_edits(
         tree, [change for change in merged if not (change.path in move.conflicts or original_of(change.path))]
@@ -96,7 +96,9 @@ def cherry_pick(tree: SnapshotTree, before: SnapshotTree, after: SnapshotTree) -
 
 
 def with_known_files(stored: StoredResult, held: SnapshotTree, new: SnapshotTree) -> StoredResult:
-    """Let a rebased draft begin in its new workspace, and keep the older files that its agent may hold.
+    """Return a rebased draft that begins at `new`, and stores the older versions of files that its agent saw.
+
+    The agent's conversation may still hold those versions.
 
     Args:
         stored: the draft on `new`.

@@ -14,7 +14,7 @@ Predicate = Callable[[str, Entry], bool]
 
 
 class BaseFiles:
-    """The entries of one commit, and the cached results of queries about them."""
+    """The git entries of one commit by path, which many `FileTable`s share, and cached queries about them."""
 
     def __init__(self, files: Files) -> None:
         self.files = files
@@ -28,7 +28,10 @@ class BaseFiles:
 
 
 class FileTable(Mapping[str, Entry]):
-    """An immutable mapping of paths. Only iteration takes time in proportion to the size of the base."""
+    """An immutable mapping from a snapshot's paths to git entries: a shared `base` plus its own `changes`.
+
+    Only iteration takes time in proportion to the size of the base.
+    """
 
     def __init__(self, base: BaseFiles, changes: Changes | None = None) -> None:
         self.base = base
@@ -73,7 +76,10 @@ class FileTable(Mapping[str, Entry]):
         return {path: entry for path in paths if (entry := self.get(path)) != other.get(path)}
 
     def select(self, predicate: Predicate) -> dict[str, Entry]:
-        """Return the matching entries. The predicate is a cache key, so pass a module-level function."""
+        """Return the entries for which `predicate(path, entry)` is true.
+
+        The result for the base is cached by the predicate, so pass a module-level function.
+        """
         base = self.base
         if predicate not in base.selections:
             base.selections[predicate] = {
@@ -83,7 +89,7 @@ class FileTable(Mapping[str, Entry]):
         return kept | {path: entry for path, entry in present(self.changes).items() if predicate(path, entry)}
 
     def total(self, name: str, measure: Callable[[str, Entry], int]) -> int:
-        """Return the sum of a measure over all entries. The sum for the base is cached under `name`."""
+        """Return the sum of `measure(path, entry)` over all files. The base's sum is cached under `name`."""
         files = self.base.files
         totals = self.base.totals
         if name not in totals:

@@ -27,7 +27,10 @@ _EXTENDED = 0x40
 
 
 class GitIndex:
-    """An index with which `git status` has to read no file. Those of similar trees are patched from it."""
+    """The bytes of `.git/index` for a tree, with each file's status, so that `git status` reads no file.
+
+    `patched` derives the index of a similar tree from it.
+    """
 
     def __init__(self, files: FileTable, known: Mapping[str, os.stat_result]) -> None:
         """Encode the entries of a commit. `known` has the status of the files that match their entries."""
@@ -41,7 +44,7 @@ class GitIndex:
         """The modification time of most known files, which are written together."""
 
     def patched(self, files: FileTable, written: Mapping[str, os.stat_result | None]) -> bytes:
-        """Return the index of other entries.
+        """Return the bytes of the index for a similar tree. Only the entries that differ are encoded.
 
         Args:
             files: the entries.
@@ -85,7 +88,10 @@ def _index_file(count: int, rows: Sequence[bytes | memoryview]) -> bytes:
 
 
 class IndexChanges:
-    """A program's changes to the index of its checkout. They decide about files that git ignores."""
+    """Tracks the paths that a program has added to or removed from git's index in its checkout.
+
+    They decide whether a file that git ignores is an edit, as after `git add --force`.
+    """
 
     def __init__(self, files: FileTable, index: bytes) -> None:
         self.added = frozenset[str]()
@@ -121,12 +127,12 @@ class IndexChanges:
         return {path: new for path in self._written.select(is_submodule) if (new := self._staged.get(path))}
 
     def holds(self, path: str, entry: Entry | None) -> bool:
-        """Return whether a file has been added, or removed, as it is."""
+        """Return whether git's index has `entry` at `path` or, if `entry` is None, lacks the path."""
         written = self._written.get(path)
         return self._staged.get(path, written and written.blob) == (entry and entry.blob)
 
     def keep(self, files: Iterable[str]) -> None:
-        """Count files as added that an earlier index held."""
+        """Count these files as added with `git add`, although the checkout's current index may lack them."""
         self._kept |= frozenset(files)
         self.added |= self._kept
 

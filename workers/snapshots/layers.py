@@ -72,7 +72,7 @@ class Layer:
 
     @property
     def is_on_disk(self) -> bool:
-        """False after the temporary directory was emptied."""
+        """Whether the layer's files still exist. False after the temporary directory was emptied."""
         return self.path.is_dir()
 
     @cached_property
@@ -107,7 +107,10 @@ class Layers:
     async def near(
         self, files: FileTable, committed: FileTable, contents: ContentFile, owner: os.stat_result
     ) -> Layer:
-        """Return a layer that differs little from these files. The arguments are those of `Layer`."""
+        """Return a layer that differs from `files` in at most a quarter of them.
+
+        If there is none, a new one is written. The arguments are those of `Layer`.
+        """
         async with self._lock:
             self._kept = [layer for layer in self._kept if layer.is_on_disk]
             for layer in self._kept:

@@ -48,7 +48,7 @@ class Pointer(NamedTuple):
 
 
 class LfsContents:
-    """The contents that were copied for the checkouts of a workspace."""
+    """The contents of Git LFS files that were copied for a workspace's checkouts, found by their pointers."""
 
     def __init__(self) -> None:
         self._files: dict[bytes, Path] = {}

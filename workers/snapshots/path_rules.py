@@ -22,7 +22,7 @@ def can_link(destination: bytes) -> bool:
 
 
 def collide(path: str, other: str) -> bool:
-    """Return whether one of two paths would have to be a directory."""
+    """Return whether two files can't both exist, since one path is a folder of the other: `a` and `a/b`."""
     return path.startswith(f"{other}/") or other.startswith(f"{path}/")
 
 

@@ -102,18 +102,18 @@ class WorkspaceRepositories:
 
     @property
     def is_on_disk(self) -> bool:
-        """False after the cache was emptied."""
+        """Whether these object stores still exist. False after the worker's cache was emptied."""
         return self._use.inspect() and Path(self.source.repo.path).is_dir()
 
     def at(self, commit: str) -> WorkspaceRepositories:
-        """Return new stores for another commit of the same repository."""
+        """Return a new `WorkspaceRepositories` for the same repository, with `commit` as its base."""
         return WorkspaceRepositories(replace(self.source, commit=commit), commit, self._cache, self._hosts)
 
     def new_contents(self) -> ContentFile:
         return ContentFile(self.size, self._lengths, self.store.read)
 
     def take_in(self, heads: tuple[str, ...], commits: Iterable[str]) -> tuple[tuple[str, ...], Differences]:
-        """Add commits of people to the store, unless they are lost.
+        """Copy commits that people have made into the shared object store, skipping any that are lost.
 
         Returns:
             The heads after these commits, and their changes to files that the log can't name.

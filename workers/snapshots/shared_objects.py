@@ -26,9 +26,10 @@ _BASES = weakref.WeakValueDictionary[str, BaseFiles]()
 
 
 class SharedObjects:
-    """A bare repository with hard links to kept histories, and the objects that snapshots add to them.
+    """A bare repository from which all checkouts of a workspace borrow their git objects.
 
-    Several threads may use it.
+    It has hard links to the packs of cached histories, and the objects that snapshots add. Several threads
+    may use it.
     """
 
     def __init__(self, directory: Path, kept: Path, commit: str) -> None:
@@ -81,7 +82,10 @@ class SharedObjects:
         return tags
 
     def commit(self, files: FileTable, contents: ContentFile, parents: Sequence[str], subject: str) -> str:
-        """Return a commit that holds these files: a parent, if one does. Equal arguments give equal ids."""
+        """Write a commit with these files and parents, and return its id. Equal arguments give equal ids.
+
+        If a parent has exactly these files, its id is returned instead.
+        """
         with self._lock:
             before, tree = self._last
             changed = files.since(before)

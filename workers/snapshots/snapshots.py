@@ -143,9 +143,10 @@ class SnapshotTree:
         return self.contents.length(entry.blob)
 
     def commit(self, *parents: str, subject: str = "", known_titles: int = 0) -> str:
-        """Return the id of a commit with these files, by default on top of the commits of people.
+        """Write the snapshot's files as one git commit, and return its id.
 
-        It holds all landed changes, so it gets their subjects, without the first `known_titles`.
+        Without `parents`, it is on top of the latest commits that people have made. By default its subject
+        joins the titles of the landed changes, except for the first `known_titles`.
         """
         titles = "; ".join(self.titles[known_titles:][-_MAX_TITLES:])
         subject = f"{subject} {self.number}" if subject else titles or f"Snapshot {self.number}"
@@ -200,7 +201,7 @@ class SnapshotTree:
         return WrittenTree(written, template, index)
 
     def changed(self, changes: Changes) -> SnapshotTree:
-        """Return the snapshot with other entries, whose blobs must be among its contents."""
+        """Return a copy of the snapshot with `changes` applied. Their blobs must be in `contents`."""
         return replace(self, files=self.files.changed(changes), edited=self.edited.union(changes))
 
     def with_file(self, path: str, content: bytes) -> SnapshotTree:
@@ -363,7 +364,7 @@ def read_commit(
 
 
 def read_base(repositories: WorkspaceRepositories) -> SnapshotTree:
-    """Read the commit for which some stores were made."""
+    """Return the snapshot of the base commit of `repositories`, without any landed change."""
     source = repositories.source
     known = _Known(source.commit, repositories, repositories.new_contents(), forgotten_at={})
     return _tree(known, 0, repositories.store.files, (source.commit,))

@@ -85,7 +85,7 @@ def with_edits(tree: SnapshotTree, edits: Iterable[FileChange]) -> SnapshotTree:
 
 
 def read_all(tree: SnapshotTree, paths: Iterable[str]) -> bytes:
-    """Return the joined contents of those of the files that a snapshot has."""
+    """Return the contents of the files at `paths`, concatenated. Paths that `tree` lacks are skipped."""
     entries = filter(None, map(tree.files.get, paths))
     return b"".join(tree.contents.read(entry.blob) for entry in entries if entry.mode is not Mode.SUBMODULE)
 

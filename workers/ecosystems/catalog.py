@@ -31,7 +31,9 @@ def gather[Entry](field: Callable[[Ecosystem], Iterable[Entry]]) -> tuple[Entry,
 
 
 def detect_kinds(files: ProjectFiles) -> list[ProjectKind]:
-    """Return the kinds that fit a project, the most likely one first. Those without tests come last.
+    """Detect the kinds of project in a folder from its manifests, and return them with their usual commands.
+
+    The most likely kind comes first, and those without tests come last.
 
     Raises:
         BadInput: a manifest does not parse.
@@ -46,7 +48,10 @@ def detect_kinds(files: ProjectFiles) -> list[ProjectKind]:
 
 
 def lock_files_above(files: ProjectFiles, folder: str) -> tuple[str, ...]:
-    """Return the lock files outside a folder that its projects use. Each uses the nearest of its kind."""
+    """Return the lock files above `folder` that the projects inside it use, as in a monorepo.
+
+    Each manifest uses the nearest lock file of its kind.
+    """
     locks_of = dict(gather(lambda ecosystem: ecosystem.shared_locks.items()))
     used: set[str] = set()
     inside = (PurePosixPath(path) for path in files.paths if path.startswith(f"{folder}/"))
@@ -93,7 +98,7 @@ def arguments_for_tests(check: str, names: list[str]) -> tuple[str, ...]:
 
 
 def find_reporting(check: str) -> Reporting | None:
-    """Return the variant with a test report of a user's own check; None if none is known."""
+    """Return a variant of the user's check command that also writes a test report; None if none is known."""
     return report_plain_pytest(check)
 
 
@@ -105,7 +110,10 @@ def find_watcher(check: str, files: ProjectFiles) -> tuple[str, str] | None:
 
 
 def default_inputs(command: str) -> tuple[str, ...]:
-    """Return the globs of the manifests and lock files of a command that `convoy init` knows, or none."""
+    """Return globs for the manifests and lock files on which a `prepare` command depends.
+
+    The result is empty unless each step of the command is one that `convoy init` knows.
+    """
     steps = [
         (r"cd (?:[\w./@+-]+|'[^']+')|set -[eux]+", ()),
         *gather(lambda ecosystem: ecosystem.prepare_steps.items()),

@@ -24,7 +24,7 @@ _DOCUMENT = re.compile(
 
 
 class Purpose(Enum):
-    """What a file configures."""
+    """What a tool's settings file configures: commands, tests, lint rules, or the files that are searched."""
 
     TASKS = auto()
     """Commands, which may start any other tool."""
@@ -57,7 +57,10 @@ C_LITERALS = r"""//.*|/\*(?s:.*?)\*/|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|`[^
 
 @dataclass(frozen=True, slots=True)
 class Evasions:
-    """Code that makes some tools stop looking, such as a cast. For other tools it is ordinary code."""
+    """Patterns of code that silence certain linters or type checkers instead of fixing a problem, as a cast.
+
+    For other tools, the same code is ordinary.
+    """
 
     tools: str
     """A regular expression for the tools' names on a command line."""
@@ -88,7 +91,10 @@ class SourceChanges:
 
 @dataclass(frozen=True, slots=True)
 class BuildTool:
-    """A tool whose cache is kept: intermediate files only, so that no program of a deleted source is run."""
+    """A build tool whose cache is kept between runs of the check.
+
+    Only intermediate files are kept, so that no program is run whose source was deleted.
+    """
 
     name: str
     select: Callable[[Collection[str]], Iterable[str]]

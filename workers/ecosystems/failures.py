@@ -14,7 +14,7 @@ from codeconvoy.workers.operating_system import advise_installing
 
 
 class Fault(Enum):
-    """What a message shows."""
+    """The kind of failure that an error message in a command's output points to."""
 
     CANNOT_START = auto()
     """A shell or a build tool has given up before any test."""
@@ -28,7 +28,10 @@ class Fault(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Symptom:
-    """A row of the table. `need` and `remedy` may contain the `{name}` that a group has matched."""
+    """A pattern of a known error message, with the kind of failure that it shows and the advice for the user.
+
+    `need` and `remedy` may contain `{name}`, which is replaced by what a group of the pattern has matched.
+    """
 
     fault: Fault
     pattern: str
@@ -38,7 +41,7 @@ class Symptom:
 
 @dataclass(frozen=True, slots=True)
 class Sighting:
-    """A symptom in an output."""
+    """A line of a command's output that matches a `Symptom`, with that symptom's texts filled in."""
 
     line: str
     need: str
@@ -172,7 +175,10 @@ _ENVIRON = re.compile(r"<frozen os>|/os\.py\b|\benviron\b")
 
 
 def find_symptom(fault: Fault, output: str, names: Container[str] | None = None) -> Sighting | None:
-    """Return the first symptom of a fault. With `names`, a message about anything else is ignored."""
+    """Search a command's output for the known error messages of one kind of `fault`, and return the first.
+
+    With `names`, a message that names something else, such as another program or variable, is ignored.
+    """
     lines = list(error_lines(output)) if fault is Fault.ENVIRONMENT else _lines(output)
     for symptom in (symptom for symptom in SYMPTOMS if symptom.fault is fault):
         for match in filter(None, map(re.compile(symptom.pattern).search, lines)):

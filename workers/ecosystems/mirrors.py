@@ -12,7 +12,7 @@ _INDEX = re.compile(r"/(?:\+?simple|index)/?\Z")
 
 
 class WebOrigin(NamedTuple):
-    """A web server."""
+    """The scheme, host and port of a web server."""
 
     scheme: str
     host: str
@@ -65,7 +65,10 @@ class Mirror:
 
     @classmethod
     def of(cls, url: str, authorization: str = "") -> Self:
-        """Return the mirror with this index. Without `authorization`, the login in the URL is used."""
+        """Return the mirror whose package index is at `url`.
+
+        Without `authorization`, the login in the URL is used.
+        """
         path = _INDEX.sub("", unquote(urlsplit(url).path))  # packages are stored beside their index
         return cls(WebOrigin.of(url), f"{path.rstrip('/')}/", authorization or login_in(url))
 

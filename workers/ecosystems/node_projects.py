@@ -54,7 +54,7 @@ _KEEP_GOING = {
 
 
 class _Reporter(NamedTuple):
-    """Makes a test runner write a report."""
+    """The environment variables and options that make one of Node's test runners write a test report."""
 
     variables: str
     options: str
@@ -63,7 +63,10 @@ class _Reporter(NamedTuple):
     shard_options: str = ""
 
     def for_shard(self, command: str) -> str:
-        """Return the variant for one shard of a command that ends in `options`; empty if there is none."""
+        """Return `command` with the options that run one shard of its tests; empty if the runner has none.
+
+        `command` must end in this reporter's `options`.
+        """
         return self.shard_options and f"{command} {self.shard_options}"
 
 

@@ -68,7 +68,7 @@ def read_npm(settings: ToolSettings) -> None:
 
 
 def read_yarn(settings: ToolSettings) -> None:
-    """Read the files of Yarn 1, and the one of its later versions."""
+    """Add the user's Yarn settings to `settings`: the files of all versions, and `YARN_` variables."""
     rules = replace(_NPM, prefix="YARN_")
     npm = _read_npmrc(settings)
     # Yarn 1 keeps root's settings in /usr/local/share.

@@ -19,14 +19,20 @@ _UNCERTAIN = re.compile(r"\|\||(?<![&>])&(?!&)|[$`#;\n]")
 
 
 def certain_steps(script: str) -> list[str]:
-    """Return the commands of `a && b`; none if conditions, variables or background jobs may alter them."""
+    """Split a script such as `a && b` into its commands.
+
+    Return an empty list if conditions, variables or background jobs make it uncertain what runs.
+    """
     if _UNCERTAIN.search(script.strip()):
         return []
     return [" ".join(step.split()) for step in script.split("&&")]
 
 
 def option_to_run_once(step: str) -> str | None:
-    """Return the option that ends a command's watch mode; empty if there is none, None if it needs none."""
+    """Return the option that makes a test runner in watch mode run only once, such as `--run` for Vitest.
+
+    Return an empty string if the runner has no such option, and None if `step` is not in watch mode.
+    """
     if not _RUNS_ONCE.search(step):
         for pattern, option in _WATCHERS.items():
             if re.match(rf"{_START}{pattern}(?:=true)?(?!\S)", step):

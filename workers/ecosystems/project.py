@@ -25,7 +25,7 @@ SHARDS = f"${{{SHARDS_VARIABLE}:-1}}"
 
 
 class Rank(IntEnum):
-    """How well a manifest shows what a project is. The lowest comes first."""
+    """How reliably a manifest identifies a project's kind. If several kinds fit, the lowest rank wins."""
 
     LANGUAGE = auto()
     BUILD_SYSTEM = auto()
@@ -83,14 +83,14 @@ class ProjectKind:
         return replace(self, prepare=self.fast_prepare or self.prepare, with_all_packages=wider)
 
     def in_shards(self) -> ProjectKind:
-        """Return the kind with the commands that can be split, as far as they are known."""
+        """Return a copy of this kind whose checks are their variants for one shard of the tests, if known."""
         reporting = self.reporting
         if reporting is not None and reporting.split_check:
             reporting = replace(reporting, check=reporting.split_check)
         return replace(self, reporting=reporting, parts=tuple(part.in_shards() for part in self.parts))
 
     def after(self, build: str) -> ProjectKind:
-        """Return the kind with a step before each command that runs tests."""
+        """Return a copy of this kind in which `build && ` precedes each command that runs tests."""
 
         def extend(command: str) -> str:
             if build and command:
@@ -120,7 +120,7 @@ class ProjectFiles:
         return ProjectFiles(paths, lambda path: self.read(prefix + path), self.is_installed)
 
     def folders_with(self, *names: str) -> list[str]:
-        """Return the folders below that have one of these files, each before those inside it."""
+        """Return the project's subfolders that hold a file with one of `names`, parents before children."""
         ends = tuple(f"/{name}" for name in names)
         return sorted({posixpath.dirname(path) for path in self.paths if path.endswith(ends)})
 
@@ -149,7 +149,10 @@ class ProjectFiles:
 
 
 def report_from(folder: str, report: str) -> str:
-    """Return the `check_report` of a check in a folder, as seen from the place where that path begins."""
+    """Return a `check_report` path with `folder`, in which its check runs, put before it.
+
+    An empty value, and the one for a report that is printed, stay as they are.
+    """
     if report in ("", PRINTED_REPORT):
         return report
     return posixpath.normpath(posixpath.join(folder, report))
@@ -167,10 +170,10 @@ def strings(value: object) -> list[str]:
 
 
 def is_listed(folder: str, globs: object) -> bool:
-    """Return whether a manifest's list of members has a folder."""
+    """Return whether `folder` matches one of the `globs` with which a manifest lists its members."""
     return any(PurePosixPath("/", folder).match(f"/{posixpath.normpath(glob)}") for glob in strings(globs))
 
 
 def joined_arguments(separator: str) -> str:
-    """Return the shell expression for all arguments in one word."""
+    """Return a shell expression that joins all arguments of a script with `separator`, as in `a,b,c`."""
     return f"""$(IFS='{separator}'; printf %s "$*")"""

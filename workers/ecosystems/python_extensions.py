@@ -28,7 +28,10 @@ _ASKED_FOR = {
 def with_rebuild(
     kind: ProjectKind, files: ProjectFiles, python: str, members: Sequence[str] = ()
 ) -> ProjectKind:
-    """Return commands that test the compiled sources as they are now. `python` starts the interpreter."""
+    """Return `kind` with a check that first reinstalls each package that has compiled extension modules.
+
+    Its `prepare` also installs what those builds need. `python` is the command that starts the interpreter.
+    """
     folders = [folder for folder in ("", *members) if _is_compiled(files.inside(folder))]
     if not (folders and kind.check):
         return kind

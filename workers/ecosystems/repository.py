@@ -38,7 +38,7 @@ _NAME_CHARS = 36
 
 @dataclass(frozen=True, slots=True)
 class Project:
-    """A kind of project in a folder, which is empty for the top."""
+    """One project of a repository: its folder, which is empty for the top, and its detected kind."""
 
     folder: str
     kind: ProjectKind
@@ -88,7 +88,7 @@ class JoinedCommands:
 
 
 def detect_layout(files: ProjectFiles) -> Layout:
-    """Return the projects to set up, and the others.
+    """Find all projects of a repository, and return those to install and test, and those that are left out.
 
     Raises:
         BadInput: a manifest at the top does not parse.
@@ -171,7 +171,7 @@ def join_commands(projects: Sequence[Project], *, with_reports: bool = True) -> 
 
 
 def find_splits(projects: Sequence[Project]) -> dict[str, str]:
-    """Return, for each command of the projects' check that has one, its variant for one shard."""
+    """Map each command of the projects' check to its variant that runs one shard of the tests, if any."""
     sharded = [replace(project, kind=project.kind.in_shards()) for project in projects]
     whole, split = (check_commands(join_commands(variant).check) for variant in (projects, sharded))
     return {whole[name]: command for name, command in split.items() if command != whole[name]}

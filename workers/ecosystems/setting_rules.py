@@ -29,7 +29,7 @@ _URL_LOGIN = re.compile(r"https?://[^\s/]*@|://[^\s/:]*:[^\s/]*@")
 
 
 class Passage(Enum):
-    """What happens to a setting."""
+    """Whether and how one of the user's package manager settings is copied into a sandbox."""
 
     COPIED = auto()
     SOURCE = auto()

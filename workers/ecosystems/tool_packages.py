@@ -41,7 +41,10 @@ def strip_version(spec: str) -> str:
 
 
 def pin_package(name: str, program: str, version: str) -> ToolPackage:
-    """Return a package in the version with which a text begins; without one, in any version."""
+    """Return the conda-forge package `name`, pinned to the version number in the text `version`, if any.
+
+    For 3.12.1, the fallbacks are 3.12, 3 and any version.
+    """
     if (match := _PIN.search(version)) is None:
         return ToolPackage(name, program)
     parts = match[1].split(".")
@@ -81,7 +84,10 @@ class _Folder:
     path: str
 
     def search(self, pattern: str, *names: str) -> str:
-        """Return the pattern's group from the nearest of these files that has it."""
+        """Search the files called `names` in this folder and then its parents, and return the first match.
+
+        The result is group 1 of `pattern`, or empty.
+        """
         for folder in (self.path, *map(str, PurePosixPath(self.path).parents)):
             for name in names:
                 text = self.repository.text(posixpath.normpath(posixpath.join(folder, name)))

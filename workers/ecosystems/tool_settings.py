@@ -24,7 +24,7 @@ type FindLogin = Callable[[str], str]
 
 @dataclass(slots=True)
 class ToolSettings:
-    """The settings that were read so far."""
+    """Collects the user's package manager settings: the variables, files and mirrors for a sandbox."""
 
     environment: Mapping[str, str] = field(repr=False)
     """The worker's environment variables."""
@@ -69,11 +69,14 @@ class ToolSettings:
         return _LOGIN.sub("", value)
 
     def add_source(self, url: str, find_login: FindLogin) -> str:
-        """Record a mirror with the login in its URL, or else with a tool's. Return the URL without it."""
+        """Record `url` as a mirror, and return the URL without its login.
+
+        The mirror gets the login from the URL, or else the one that `find_login` finds in a tool's settings.
+        """
         return self.add_sources(url, login_in(url) or find_login(url))
 
     def add_logins(self, find_login: FindLogin) -> None:
-        """Give the `further_mirrors` a tool's logins.
+        """Record the URLs of CONVOY_SANDBOX_MIRRORS for which `find_login` finds a login, with that login.
 
         A login alone makes no mirror: it may be for a git host, whose repositories agents must not read.
         """
@@ -83,7 +86,11 @@ class ToolSettings:
     def carry(
         self, values: Mapping[str, Any], rules: SettingRules, find_login: FindLogin = lambda url: ""
     ) -> dict[str, Any]:
-        """Return the settings that a sandbox gets. Record their mirrors, and the `lost` ones."""
+        """Return those of a package manager's settings that `rules` let into a sandbox, without logins.
+
+        Registries among them are recorded as mirrors. A setting that may be a restriction or a secret is
+        added to `lost`.
+        """
 
         def carry_table(table: Mapping[str, Any], parent: str) -> dict[str, Any]:
             parts = {key: carry_value(plain_name(parent, str(key)), table[key], parent) for key in table}
@@ -107,7 +114,10 @@ class ToolSettings:
         return carry_table(values, "")
 
     def carry_variables(self, rules: SettingRules, find_login: FindLogin = lambda url: "") -> None:
-        """Pass on a tool's variables. They stay variables, since those override a project's own files."""
+        """Copy the environment variables of a package manager that `rules` let into a sandbox to `variables`.
+
+        They are not turned into a settings file, since variables override a project's own files.
+        """
         for variable, value in self.environment.items():
             if variable.upper().startswith(rules.prefix):
                 for kept in self.carry({variable[len(rules.prefix) :]: value}, rules, find_login).values():
@@ -142,7 +152,11 @@ class ToolSettings:
     def select(
         self, values: Mapping[str, Any], sources: Iterable[str], options: Iterable[str]
     ) -> dict[str, Any]:
-        """Return the `options` as they are and the `sources` without logins, and record those as mirrors."""
+        """Return the entries of `values` whose keys are in `options` or `sources`.
+
+        The values of `sources` name registries: they are recorded as mirrors, and returned without their
+        logins.
+        """
         kept = {key: values[key] for key in options if key in values}
         for key in sources:
             if isinstance(value := values.get(key), list):

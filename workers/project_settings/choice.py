@@ -1,7 +1,9 @@
-"""Turns a commit and the user's overrides into settings and checks, for jobs, `apply` and `update`.
+"""Chooses a job's settings and checks from the convoy.toml files of a commit, and the user's overrides.
 
-1. A job has the settings of the nearest convoy.toml, below those that its user has given. Without any file,
-   as after `git clean`, it keeps those that it came with.
+Jobs, `convoy apply` and `convoy update` all use these rules:
+
+1. A job has the settings of the nearest convoy.toml, with its user's options on top. Without any file, as
+   after `git clean`, the job keeps the settings that it was submitted with.
 2. The same goes for the earlier jobs whose goals are in its result. Each directory has one check.
 3. Every other convoy.toml adds its check, since a change in one folder can break another. A job's check
    stands for that of its nearest file, which the user may have overridden.
@@ -28,7 +30,10 @@ from codeconvoy.workers.project_settings.protect_checks import protect_problems
 
 @dataclass(frozen=True, slots=True)
 class SettingsChoice:
-    """The settings of a job, and all checks of its result. Each check is a job with its settings."""
+    """The settings that were chosen for a job, and all checks that its result must pass.
+
+    Each check is given as a `JobSpec` with the settings of its directory.
+    """
 
     commit: str
     settings: JobSettings
@@ -44,7 +49,11 @@ class SettingsChoice:
     """Whether the job runs the checks of the other files. The merge of its result always does."""
 
     def checks_besides(self, directory: str, gate: GateSettings | None = None) -> tuple[DirectoryCheck, ...]:
-        """Return the checks that the job runs together with the one of a directory, in an existing `gate`."""
+        """Return the checks of other directories that the job runs in addition to the check of `directory`.
+
+        `gate` has the settings of the workspace's gate, if it exists. If that gate runs the checks of other
+        convoy.toml files, they are kept.
+        """
         checks = [directory_check(spec.check, spec) for spec in self.of_jobs.values()]
         # Another job of the workspace may rely on the folders that its gate has.
         if self.runs_folders or (gate and any(check.control for check in gate.other_checks)):
@@ -61,9 +70,10 @@ def choose_settings(
     is_update: bool = False,
     is_settled: bool = False,
 ) -> SettingsChoice:
-    """Return the settings of a job, and the checks of a result that also has goals of the `earlier` jobs.
+    """Choose a job's settings from the convoy.toml `files`, and collect all checks that its result must pass.
 
-    If the job `is_settled`, it keeps the settings that were read when it began.
+    Those include the checks of the `earlier` jobs, whose goals are in the same result. If the job
+    `is_settled`, it keeps the settings that were read when it began.
 
     Raises:
         BadInput: the file of one of these jobs is invalid, or a job with `goals` lacks a setting.

@@ -33,7 +33,10 @@ Comments = Mapping[str, Sequence[str]]
 
 
 class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The values of convoy.toml, with the types that the file allows. The table of options has the rest."""
+    """The settings in a convoy.toml, with the types that the file allows.
+
+    All else about each setting is declared in the table of options.
+    """
 
     agent: str | tuple[str, ...] = ()
     model: str = ""
@@ -75,7 +78,10 @@ class JobDefaults(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         return msgspec.structs.replace(self, **overrides)
 
     def moved(self, folder: Path, start: Path) -> JobDefaults:
-        """Return a folder's defaults for a job that starts elsewhere: the commands change to the folder."""
+        """Adapt the settings of the convoy.toml in `folder` to a job that starts in another folder, `start`.
+
+        Each command gets `cd FOLDER && ` put before it, and relative paths are adjusted.
+        """
         if folder == start:
             return self
         way = os.path.relpath(folder, start)

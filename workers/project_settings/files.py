@@ -1,4 +1,4 @@
-"""The convoy.toml files that count for a job: those of the user's commits, below their uncommitted edits."""
+"""Reads the convoy.toml files that apply to a job: from the user's commit, with uncommitted edits on top."""
 
 import os
 import posixpath
@@ -47,7 +47,10 @@ class SettingsFiles:
 
     @classmethod
     def merged(cls, repo: pygit2.Repository, commits: Sequence[str]) -> Self:
-        """Return the files of a branch that has merged some commits. The last change of a file wins."""
+        """Return the convoy.toml files that a merge of `commits` would have.
+
+        If several of the commits have changed a file, the last one wins.
+        """
         heads: list[str] = []
         for commit in commits:
             if not any(contains(repo, head, commit) for head in heads):
@@ -66,7 +69,10 @@ class SettingsFiles:
         return replace(self, uncommitted={edit.folder: edit for edit in edits})
 
     def with_earlier_edits(self, edits: Iterable[UncommittedSettings]) -> Self:
-        """Add the edits of those files that no commit has changed since."""
+        """Return these files with uncommitted edits that were recorded earlier on top.
+
+        An edit is dropped if a commit has changed its convoy.toml since.
+        """
         return self.with_edits(edit for edit in edits if edit.base == self._blob(edit.folder))
 
     def read_edits(self, root: Path, directory: str) -> tuple[UncommittedSettings, ...]:

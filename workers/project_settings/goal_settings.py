@@ -1,6 +1,7 @@
-"""Chooses the agents and the limits of a new job for coding agents.
+"""Chooses the agents, the model and the limits of a new job for coding agents.
 
-Nobody may be watching a producer's job. So a job of `goals` lacks a check only if somebody has written that.
+A job that a program has written to Kafka may have nobody watching it. So a job with `goals` runs without a
+check only if the job or its convoy.toml explicitly sets an empty one.
 """
 
 import tomllib
@@ -26,7 +27,9 @@ _REQUIRED = {"agent": '"claude-code"', "check": '"make test"'}
 
 
 def choose_for_goals(files: SettingsFiles, spec: JobSpec, chosen: JobDefaults) -> GoalSettings:
-    """Return the settings of a job, whose file and overrides give `chosen`.
+    """Validate and return the agents, model, budget and limits of a job that has `goals`.
+
+    `chosen` are the values of its convoy.toml, with the job's overrides on top.
 
     Raises:
         BadInput: one is missing, or the fleet has no such agent.
@@ -42,7 +45,10 @@ def choose_for_goals(files: SettingsFiles, spec: JobSpec, chosen: JobDefaults) -
 
 
 def choose_for_named_agents(spec: JobSpec, chosen: JobDefaults, repeated: tuple[str, ...]) -> GoalSettings:
-    """Return the settings of a job that names its agents. The file's model and effort are for its `agent`."""
+    """Return the model, budget and limits of a job that names its agents itself.
+
+    The model and effort in convoy.toml apply only to those of them that the file's `agent` names too.
+    """
     known = (spec.given or GivenSettings()).fleet_agents
     agents = tuple(agent for agent in chosen.agents if agent in spec.authors and agent in known)
     if agents:
@@ -67,7 +73,11 @@ def goal_settings(spec: JobSpec, chosen: JobDefaults) -> GoalSettings:
 
 
 def check_agents(agents: tuple[str, ...], model: str, known: Mapping[str, bool], place: str) -> None:
-    """Raise `BadInput` unless a fleet has these agents, and they take the model. `place` has named them."""
+    """Raise `BadInput` unless the fleet has all `agents` and, if `model` is set, they are one that takes it.
+
+    `known` maps the fleet's coding agents to whether each takes a model. `place` is where the user has named
+    the agents, for the error message.
+    """
     if not agents:
         raise BadInput("agent", "the list is empty", f"Name one in {place}")
     for agent in agents:

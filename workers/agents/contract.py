@@ -22,7 +22,7 @@ from codeconvoy.workers.runtime.projection.protocol import SeenFile
 
 @dataclass(frozen=True, slots=True)
 class Intent:
-    """The purpose of a change or proposal."""
+    """Which role has made a change or proposal, and why: its summary and its goal."""
 
     role: str
     summary: str
@@ -46,7 +46,7 @@ class Merge:
 
 @dataclass(frozen=True, slots=True)
 class EarlierWork:
-    """The task's proposal of an earlier round."""
+    """What a task has proposed in an earlier round, and the files that its agent was shown then."""
 
     shown: Mapping[str, SeenFile]
     """The files as its agent was shown them then, by path."""

@@ -107,7 +107,7 @@ class LastMessage:
         return "\n\n".join(self.texts(*sections))
 
     def last(self, section: Section) -> str:
-        """Return the last version of a section that the message may repeat."""
+        """Return the text under the last heading for `section`, since a message may repeat a heading."""
         return "".join(self.texts(section)[-1:])
 
     def request(self, section: Section) -> str:

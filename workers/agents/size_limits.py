@@ -18,7 +18,7 @@ def excess_of(proposed: Proposed) -> str:
 
 
 def too_many_files(paths: Sequence[str]) -> str:
-    """Name the directories that hold most of the files; empty if the files are within the limit."""
+    """Return a text such as "N files, the limit is M: FOLDERS" if a proposal has too many; else empty."""
     if len(paths) <= MAX_EDITS:
         return ""
     counts = Counter("".join(path.partition("/")[:2]) for path in paths).most_common()
@@ -27,7 +27,10 @@ def too_many_files(paths: Sequence[str]) -> str:
 
 
 def too_many_bytes(sizes: Mapping[str, int], unread: Sequence[str] = ()) -> str:
-    """Name the largest files, beginning with those that were too large to be read."""
+    """Return a text that says that edits are over the size limit, and names their largest files.
+
+    The `unread` files, which were too large to be read, come first.
+    """
     largest = sorted(sizes, key=lambda path: -sizes[path])
     names = [*unread, *(f"{path} ({sizes[path]:,} bytes)" for path in largest)]
     return f"over the limit of {MAX_PROPOSAL_BYTES // 10**6} MB: {_first(names)}"

@@ -192,7 +192,7 @@ def sound_merge(context: Context, answer: Answer) -> tuple[str, ...]:
 
 
 def lost_by_merge(path: str, sides: Sides, merged: bytes) -> str:
-    """Return a line of either side that a merged file lacks; empty if there is none."""
+    """Return a line that one side of a merge has and that the merged file has lost; else empty."""
     base, ours, theirs = sides
     return find_loss(path, base, ours, theirs, merged) or find_loss(path, base, theirs, ours, merged)
 

@@ -483,7 +483,7 @@ def _shorten(problem: Problem) -> Problem:
 
 
 def printed_total(output: str) -> int | None:
-    """Add up the totals of all tools and packages. Return None if the output has none."""
+    """Return the sum of the totals in a finder's output, such as "Found 3 errors"; None without any."""
     totals = [
         sum(map(int, match.groups("0"))) - 2 * int(match["repeated"] or 0)  # the sum includes that group
         for match in _TOTAL.finditer(output)

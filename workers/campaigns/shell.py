@@ -118,7 +118,7 @@ def recording_statuses(command: str) -> str:
 
 
 def has_missing_program(text: str) -> bool:
-    """Return whether the statuses show any program that could not start."""
+    """Return whether the text of the file `STATUSES` has a status 126 or 127: a program could not start."""
     return _ABSENCE.search(text) is not None
 
 

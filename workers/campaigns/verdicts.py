@@ -41,7 +41,7 @@ class ClaimedChange(NamedTuple):
 
 
 class Miss(NamedTuple):
-    """The reason why a change does not land."""
+    """Why a campaign's change is not accepted as a fix, with the problems to show to its agent."""
 
     reason: str
     problems: Sequence[Problem] = ()

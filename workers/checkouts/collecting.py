@@ -51,7 +51,7 @@ class Collected:
 
 
 class Differences(NamedTuple):
-    """How the files differ from the snapshot."""
+    """The files of a checkout that differ from its snapshot: the edits, and those that can't be proposed."""
 
     changes: tuple[FileChange, ...]
     left_out: Mapping[str, str]

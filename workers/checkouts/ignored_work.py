@@ -129,7 +129,7 @@ class _Search:
                 yield IgnoredFile(path, bool(_SOURCE_NAME.fullmatch(name)) or self._is_mentioned(name))
 
     def find_among_output(self, roots: frozenset[str], step_paths: Collection[str]) -> Iterator[str]:
-        """Yield the files that seem hand-written, even if their folders hold output."""
+        """Yield the ignored files that seem hand-written although they are in a folder of build output."""
         # Without a project, the rules cover only caches and installed packages.
         with contextlib.closing(IgnoreRules(FileTable(BaseFiles({})))) as caches:
             named = (path for path in step_paths if not roots.isdisjoint((path, *parents_of(path))))

@@ -63,7 +63,10 @@ class Mover:
         self._newer = newer
 
     async def move_to(self, number: int, *, all_rules: bool, follows_moves: bool) -> Moved:
-        """Move as `Checkout.move_to` describes, and try again if the program was in the way."""
+        """Bring the checkout to snapshot `number`, as `Checkout.move_to` describes.
+
+        This is retried a few times if the program changes the same files meanwhile.
+        """
         if number > self._work.tree.number:
             for _ in range(_ATTEMPTS):
                 if moved := await self._try_to_move(number, all_rules=all_rules, follows_moves=follows_moves):

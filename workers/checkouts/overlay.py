@@ -28,7 +28,7 @@ class Overlay:
         self.opened = OpenedFiles(layer.files, is_exact=needs_all_reads)
 
     def own_names(self, folder: str) -> set[str]:
-        """Return the names in a folder at or below which anything was written or deleted."""
+        """Return the entries of `folder` in the overlay's upper layer: those with any write or deletion."""
         try:
             with self.upper.folder(folder) as descriptor:
                 return set(os.listdir(descriptor))
@@ -36,7 +36,7 @@ class Overlay:
             return set()
 
     def copy_up(self, paths: Iterable[str]) -> None:
-        """Give the checkout its own copies of those of these files that are shared."""
+        """Copy these files from the shared layer up into the checkout's own layer, unless they are there."""
         by_folder: dict[str, set[str]] = {}
         for folder, _, name in (path.rpartition("/") for path in paths if path in self.layer.files):
             by_folder.setdefault(folder, set()).add(name)

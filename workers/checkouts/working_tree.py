@@ -88,7 +88,10 @@ class KnownVersions:
         return 0 if self._prepared.isdisjoint(levels(path)) else self._prepared_ns
 
     def read_in(self, tree: SnapshotTree) -> Mapping[str, int]:
-        """Return the snapshot in which each file was read. If reads are not recorded, all files count."""
+        """Map each file that the program has read to the number of the snapshot in which it read the file.
+
+        If reads are not recorded, all files of `tree` count as read.
+        """
         if self.reads.are_recorded:
             return self.reads.single
         return dict.fromkeys(tree.files, tree.number)
@@ -162,7 +165,10 @@ class CheckoutFiles:
 
 @contextmanager
 def updating() -> Iterator[None]:
-    """Report a failed write to a checkout as the agent's error: it has filled its disk, for example."""
+    """Turn an `OSError` from writing to a checkout into an `AgentError`.
+
+    The agent may have filled its disk, for example.
+    """
     try:
         yield
     except OSError as error:

@@ -103,7 +103,10 @@ def find_reporting(check: str) -> Reporting | None:
 
 
 def find_watcher(check: str, files: ProjectFiles) -> tuple[str, str] | None:
-    """Return a command of a check that certainly waits for edits, and its option to run once, if any."""
+    """Find a command of a check that certainly runs in watch mode, and so would never end.
+
+    Return it with the option that makes it run once, which may be empty. Return None if there is none.
+    """
     with suppress(BadInput):  # a manifest that does not parse has no scripts
         return next(iter(gather(lambda ecosystem: ecosystem.find_watchers(check, files))), None)
     return None

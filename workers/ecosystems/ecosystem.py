@@ -36,7 +36,10 @@ class Purpose(Enum):
 
 @dataclass(frozen=True, slots=True)
 class SettingsFile:
-    """A file whose edit alters what a tool does. Without `keys` or `pattern`, all but its comments count."""
+    """Describes a settings file of a project's tool, and which edits of it alter what the tool does.
+
+    Without `keys` or `pattern`, any edit outside its comments counts.
+    """
 
     purpose: Purpose
     tools: str

@@ -196,7 +196,10 @@ def find_unset_variables(output: str) -> list[str]:
 
 
 def error_lines(output: str) -> Iterator[str]:
-    """Yield the lines that may report an error. A `KeyError` of `os.environ` begins with `environ: `."""
+    """Yield the lines of a command's output that may report an error, without source code that pytest quotes.
+
+    A line with a `KeyError` from `os.environ` gets the prefix `environ: `.
+    """
     lines = _lines(output)
     mark = ""
     for number, marked in enumerate(lines):

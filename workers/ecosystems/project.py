@@ -133,7 +133,7 @@ class ProjectFiles:
         return ""
 
     def table(self, path: str, *keys: str) -> Mapping[str, Any]:
-        """Return a nested table of a TOML, JSON or YAML file; empty if there is none.
+        """Parse the TOML, JSON or YAML file at `path`, and return its table at `keys`; empty if absent.
 
         Raises:
             BadInput: the file does not parse.
@@ -163,7 +163,7 @@ def is_below(path: str, folders: Iterable[str]) -> bool:
 
 
 def strings(value: object) -> list[str]:
-    """Return the texts of a manifest's list, which may be absent or malformed."""
+    """Return the strings in a list from a manifest; an empty list if `value` is not a list."""
     if isinstance(value, list):
         return [entry for entry in value if isinstance(entry, str)]
     return []

@@ -129,7 +129,7 @@ def _match_call(node: Node) -> re.Match[bytes] | None:
 
 
 def has_news(new: Code, old: Code, is_rename: IsRename) -> bool:
-    """Return whether two versions of a function differ in a way that counts."""
+    """Return whether `new` differs from `old` by more than renames or added entries, as of a list."""
     return not (_only_adds_entries(new, old) or _only_renames(new, old, is_rename))
 
 

@@ -22,7 +22,9 @@ from codeconvoy.workers.merge.three_way import TEXT_MODES, MergedFile
 # Commits never change, and each poll of a pull request asks again.
 @cached(LRUCache(4096), key=lambda repo, head, base: (head, base), lock=threading.Lock())
 def name_meetings(repo: pygit2.Repository, head: str, base: str) -> str:
-    """Name the shared functions of two commits; empty if there are none, or if git can't merge the commits.
+    """Return the names of the functions that both a pull request's `head` and its `base` have changed.
+
+    The text is empty if there are none, or if git can't merge the commits.
 
     Raises:
         BadInput, GitUnavailable: the repository lacks a commit or a content.

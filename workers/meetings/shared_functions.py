@@ -46,13 +46,13 @@ def name_functions(shared: Sequence[SharedFunction]) -> str:
 
 
 def is_project_code(path: str) -> bool:
-    """Return whether goals can meet in a file: its syntax is known, and it is neither data nor a test."""
+    """Return whether a file is searched for shared functions: code in a known language, and not a test."""
     language = detect_language(path)
     return bool(language) and not (is_data(language) or belongs_to_tests(path))
 
 
 class SourceFiles:
-    """The files of one side, as far as either side has changed them. They are parsed on demand."""
+    """One version of the files that a merge concerns: the base's or one side's. They are parsed on demand."""
 
     def __init__(self, files: Mapping[str, bytes]) -> None:
         self._files = {path: text for path, text in files.items() if len(text) <= MAX_BYTES}
@@ -70,7 +70,7 @@ class SourceFiles:
         return count_names(self._files.values())
 
     def find(self, name: str) -> Iterator[tuple[str, Function]]:
-        """Yield the functions of a name, or all anonymous ones, with their paths."""
+        """Yield each function called `name` with its file's path. An empty name finds the anonymous ones."""
         for path, text in self._files.items():
             if is_project_code(path) and name.encode() in text:
                 yield from ((path, one) for one in self._list_functions(path) if one.name == name)
@@ -132,7 +132,7 @@ def _may_be_renamed(before: SourceFiles, after: SourceFiles, name: bytes) -> boo
 def find_shared_functions(
     merged: Sequence[MergedFile], base: SourceFiles, ours: SourceFiles, theirs: SourceFiles
 ) -> list[SharedFunction]:
-    """Return the functions in which both sides have met.
+    """Return the functions of a merge that both sides have changed.
 
     `merged` has the files that differ from those of both sides. They may have conflict markers.
     """

@@ -59,7 +59,7 @@ class _Found:
 
 @dataclass(frozen=True, slots=True)
 class WarmStart:
-    """The build caches for one sandbox."""
+    """Finds the build caches that one sandbox starts with, and stores those that its command leaves."""
 
     cache: PreparedCache
     key: str

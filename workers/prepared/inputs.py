@@ -45,7 +45,7 @@ def name_differences(old: Mapping[str, str], new: Mapping[str, str]) -> str:
 
 
 def history_of(tree: SnapshotTree) -> str:
-    """Return a hash of all that git shows in a checkout, apart from the snapshot's own commit."""
+    """Return a hash of a checkout's history, tags and branches, without the snapshot's own commit."""
     history = tree.history
     return digest(history.heads, dict(history.tags), history.branch, dict(history.bases.tips))
 

@@ -131,7 +131,7 @@ class Prepared:
         return replace(limits, disk_bytes=limits.disk_bytes + self.manifest.size)
 
     async def install(self, sandbox: Sandbox) -> None:
-        """Add the new files to a sandbox whose checkout is written. Files that are there stay as they are."""
+        """Add the files that `prepare` has written to a sandbox's home and checkout, replacing no file."""
         await self._add(sandbox, (HOME, CHECKOUT))
         if self.outdated:
             await sandbox.in_thread(self._touch_outdated, sandbox.checkout)
@@ -150,7 +150,7 @@ class Prepared:
                         os.utime(name, ns=times, dir_fd=at, follow_symlinks=False)
 
     async def restore(self, sandbox: Sandbox) -> None:
-        """Make a fresh checkout exactly what the command has left, with its changes to tracked files."""
+        """Add the files of `prepare` to a fresh checkout, and also repeat its changes to tracked files."""
         with Directory(sandbox.checkout) as checkout:
             for path in self.manifest.changed:
                 checkout.remove(path)

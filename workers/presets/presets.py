@@ -60,7 +60,7 @@ class OmittedSetting(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
 
 
 class Personal(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The instructions and preferences of a program's user. Nothing here may hold credentials."""
+    """Lists the user's own files and settings that a coding agent gets. None of them may hold credentials."""
 
     directory: str
     """The directory of these files, relative to the program's home."""
@@ -232,7 +232,7 @@ class PresetValues(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Start(msgspec.Struct, frozen=True, kw_only=True):
-    """How a program is started."""
+    """The command line, environment, files and stdin for one run of a coding agent's program."""
 
     argv: tuple[str, ...]
     environment: Mapping[str, str]

@@ -96,7 +96,10 @@ def choose_settings(
 
 
 def job_in(files: SettingsFiles, repository: str, folder: str) -> JobSpec:
-    """Return a job that starts in a folder, and overrides nothing. Raise `BadInput` for an invalid file."""
+    """Return a `JobSpec` with only the settings of the convoy.toml that applies in `folder`.
+
+    Raise `BadInput` if that file is invalid.
+    """
     spec = JobSpec(repository=repository, directory=folder, given=GivenSettings())
     return with_settings(spec, _read_settings(files, spec))
 

@@ -89,7 +89,7 @@ class SettingsFiles:
         return sorted({*self.committed, *self.uncommitted} - deleted)
 
     def nearest(self, directory: str) -> str | None:
-        """Return the folder whose file applies in a directory."""
+        """Return the folder of the nearest convoy.toml at or above `directory`; None if there is none."""
         above = {"", *parents_of(file_in(directory))}
         return max(above.intersection(self.folders), key=len, default=None)
 

@@ -67,7 +67,7 @@ from codeconvoy.workers.tasks.task_handler import Executor, TaskHandler
 
 
 class WorkerFleet(Protocol):
-    """The settings, clients and readers of a connected fleet."""
+    """What a worker needs of a connected fleet: its settings, Kafka and Redis clients, and readers."""
 
     @property
     def settings(self) -> WorkerSettings: ...

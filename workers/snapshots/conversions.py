@@ -40,7 +40,7 @@ class Conversions:
     _of_bases: dict[BaseFiles, Collection[str]] = field(default_factory=dict)
 
     def under(self, rules: Mapping[str, bytes], submodules: Iterable[str]) -> Conversions:
-        """Return the conversions under other `.gitattributes` files, which are given by path."""
+        """Return a `Conversions` for other `.gitattributes` files, whose contents `rules` has by path."""
         inner = (f"{path}/{FILE_NAME}" for path in submodules)
         rules = {**rules, **{path: _RESET + rules.get(path, b"") for path in inner}}
         if not any(b"filter=" in text or b"eol=crlf" in text for text in rules.values()):
@@ -90,7 +90,10 @@ class Conversions:
         return blob
 
     def clean(self, how: Conversion, content: bytes, before: bytes) -> bytes:
-        """Return the blob of a file. `before` is its blob in the snapshot; empty if the file is new."""
+        """Convert a file's `content` on disk to its git blob: an LFS pointer, or text with LF line endings.
+
+        `before` is the file's blob in the snapshot; empty if the file is new.
+        """
         if how.driver == LFS:
             return self.lfs.clean(content)
         is_converted = how.is_crlf and _is_normalised(before) and not is_binary(content)

@@ -16,7 +16,7 @@ equality."""
 def write_files(
     directory: Directory, files: Files, contents: ContentFile, recent: Container[str], now_ns: int = 0
 ) -> dict[str, os.stat_result]:
-    """Write files as `Directory.write_all` does. All but the `recent` ones look as if that was long ago."""
+    """Write files to a directory, with a modification time long ago for all but the `recent` ones."""
     new = {path: entry for path, entry in files.items() if path in recent}
     old = {path: entry for path, entry in files.items() if path not in new} if new else files
     return directory.write_all(old, contents, _LONG_AGO_NS) | directory.write_all(

@@ -93,7 +93,10 @@ def _upstream_config(history: History) -> str:
 def make_submodule(
     directory: Directory, path: str, submodule: Submodule, known: Mapping[str, os.stat_result]
 ) -> None:
-    """Write the git directory of a submodule. `known` is as for `GitIndex`, by paths in the checkout."""
+    """Write the git directory of the submodule at `path` in a checkout, and its `.git` file.
+
+    `known` has the status of the checkout's files that match their entries, by path, for the index.
+    """
     history = submodule.history
     files = submodule.history.store.files
     index = GitIndex(files, {name: known[whole] for name in files if (whole := f"{path}/{name}") in known})

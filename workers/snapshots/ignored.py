@@ -40,7 +40,7 @@ _LITERAL_NEGATION = re.compile(rb"(?m)^(![^*?\[\n]*?)(?<!\\)([\w.\x80-\xff])")
 
 
 def generated_rules(tracked: FileTable) -> str:
-    """Rules for what tools and agents leave behind: not every repository ignores it.
+    """Return .gitignore rules for the files that tools and agents leave behind, which a project may lack.
 
     Args:
         tracked: files of the repository. New files beside them are ignored only by its own rules.
@@ -62,7 +62,7 @@ def _output_rules(tracked: FileTable) -> Iterator[str]:
 
 
 def literal_pattern(path: str) -> str:
-    """Return a pattern for one path. A rule can't contain a line break."""
+    """Return a .gitignore pattern that matches `path` literally. A line break in it becomes `?`."""
     return _SPECIAL.sub(r"\\\1", path).replace("\n", "?")
 
 

@@ -60,7 +60,9 @@ class LfsContents:
         """Bytes of the largest content."""
 
     def copy(self, pointers: Iterable[Pointer], source: Source, store: Path) -> dict[Pointer, str]:
-        """Copy contents, small ones first. Returns the pointers that stay without one, with the reason.
+        """Copy the contents of LFS files into `store`, the small ones first.
+
+        Return the pointers whose content could not be copied, each with the reason.
 
         Args:
             pointers: name the contents.
@@ -117,13 +119,13 @@ class LfsContents:
         return True
 
     def smudge(self, blob: bytes) -> bytes:
-        """Return the content of a known pointer; any other blob as it is."""
+        """Return the file content for an LFS pointer, if it was copied. Return any other blob unchanged."""
         if blob in self._files:
             return self._files[blob].read_bytes()
         return blob
 
     def clean(self, content: bytes) -> bytes:
-        """Return the pointer of a known content; any other content as it is."""
+        """Return the LFS pointer for a file content that was copied. Return other content unchanged."""
         return self._pointers.get(sha256(content).hexdigest(), content)
 
 

@@ -59,7 +59,7 @@ class SharedObjects:
         return self.repo.odb.read(blob)[1]
 
     def copy_tags(self, source: pygit2.Repository) -> Mapping[str, str]:
-        """Copy the tags of the commits in this store. Returns their ids, by the full names of their refs."""
+        """Copy the tags of `source` that point into this store, and return their ids by ref name."""
         tags: dict[str, str] = {}
         for name in source.raw_listall_references():
             # pygit2 can't look up a name that is not UTF-8.

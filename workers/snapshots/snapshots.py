@@ -137,7 +137,7 @@ class SnapshotTree:
         return self.on_disk.total("size", lambda path, entry: in_pages(self.length(entry)))
 
     def length(self, entry: Entry) -> int:
-        """Return the bytes of an entry's content; 0 for a submodule."""
+        """Return the size of an entry's content in bytes; 0 for a submodule."""
         if entry.mode is Mode.SUBMODULE:
             return 0
         return self.contents.length(entry.blob)

@@ -28,7 +28,7 @@ _URL = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Declared:
-    """A section of `.gitmodules`."""
+    """A submodule's name, path and URL, from its section in `.gitmodules`."""
 
     name: str
     path: str

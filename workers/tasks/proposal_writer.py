@@ -218,7 +218,10 @@ class ProposalWriter:
         await self.producer.write(self.tracing.stamped([output]))
 
     async def answer(self, record: ProposalRecord, seconds: float) -> Answer | None:
-        """Write a record and wait for its answer; None if there is none in time, as while it is merged."""
+        """Write a record to the log of proposals, and wait for its round's outcome, such as "landed".
+
+        Return None if there is none within `seconds`, as while the proposal is being merged.
+        """
         await self.append(record)
 
         async def look() -> Answer | None:
@@ -232,7 +235,7 @@ class ProposalWriter:
     async def wait_for_round[T](
         self, workspace: str, task_id: str, look: Callable[[], Awaitable[T | None]], seconds: float
     ) -> T | None:
-        """Poll `look` on the round of a task until it returns a value; None after the timeout."""
+        """Call `look` until it returns a value, at once if the task's round changes; None after `seconds`."""
         with self.waiters.waiting_for([round_field(workspace, task_id)]) as changed:
             return await wait_for(look, seconds, changed)
 

@@ -31,7 +31,7 @@ class RuleSet(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Unparsable:
-    """Why the text is not Python that this interpreter reads."""
+    """The reason why a file does not parse as Python, and the line of the error."""
 
     reason: str
     line: int
@@ -53,5 +53,5 @@ def parse(content: bytes) -> ast.Module | Unparsable:
 
 
 def is_empty(tree: ast.Module) -> bool:
-    """Return whether nothing but a docstring is left."""
+    """Return whether a Python module has no statement other than its docstring."""
     return not tree.body or (len(tree.body) == 1 and ast.get_docstring(tree) is not None)

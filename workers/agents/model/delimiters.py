@@ -28,7 +28,7 @@ MAX_NESTED = 40
 
 @dataclass(frozen=True, slots=True)
 class Delimited:
-    """A block as it appears in a reply."""
+    """One block of a model's reply, from its line `<<<<<<< KIND` to its line `>>>>>>>`."""
 
     kind: str
     """SEARCH, WHOLE, DELETE, or REGION and its number."""

@@ -107,7 +107,7 @@ class EditBlock:
 
     @property
     def kind(self) -> str:
-        """SEARCH, WHOLE or DELETE."""
+        """The kind of this edit block: SEARCH, WHOLE or DELETE."""
         return self.content.kind
 
     @property

@@ -27,7 +27,7 @@ from codeconvoy.workers.relocation import WHOLE_TASK, suspect_worker
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """One provider of a role."""
+    """One of the providers that a role can fail over between, with its model and the agent that calls it."""
 
     name: str
     """Provider, server and model."""

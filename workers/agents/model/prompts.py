@@ -223,7 +223,7 @@ def again(flaws: Sequence[Mismatch]) -> str:
 
 
 def whole(flaws: Sequence[Mismatch], paths: Iterable[str]) -> str:
-    """Ask the model for complete files, as the last try."""
+    """Return the message for a model's last try: it lists the `flaws`, and asks for WHOLE blocks only."""
     return (
         f"Earlier answers with SEARCH blocks could not be applied:\n\n{_listed(flaws)}\n\n"
         "So do not use SEARCH blocks. Write each file that changes as one WHOLE block with all of its "

@@ -54,7 +54,7 @@ def how(mark: str = "") -> str:
 
 @dataclass(frozen=True, slots=True)
 class Filling:
-    """The resolutions of regions in an answer, by number."""
+    """A model's answer to a merge: for each numbered region, its new lines or why it can't be resolved."""
 
     lines: Mapping[int, tuple[str, ...]] = field(default_factory=dict)
     conflicts: Mapping[int, str] = field(default_factory=dict)

@@ -54,7 +54,7 @@ def read_settings[T](path: Path, shape: type[T]) -> T:
 
 
 def convert_settings[T](settings: object, shape: type[T], source: object) -> T:
-    """Return the fields of settings that `shape` has, or raise `BadInput` with the name of their source."""
+    """Convert parsed settings to the type `shape`, or raise `BadInput` that names their `source` file."""
     try:
         return decoding.convert(settings, shape)
     except msgspec.ValidationError as error:
@@ -64,7 +64,10 @@ def convert_settings[T](settings: object, shape: type[T], source: object) -> T:
 def merge_settings(
     lower: Mapping[str, Any], upper: Mapping[str, Any], *, joins_lists: bool = False
 ) -> dict[str, Any]:
-    """Put settings on top of others. Tables are merged key by key."""
+    """Return the settings `lower` with `upper` on top. Nested tables are merged key by key.
+
+    A list in `upper` replaces the one in `lower`. With `joins_lists`, it is appended instead.
+    """
     merged = dict(lower)
     for name, value in upper.items():
         match merged.get(name), value:

@@ -99,7 +99,7 @@ def codex_account(directory: Path, default: Account, environment: Mapping[str, s
 
 
 def read_requirements() -> dict[str, Any]:
-    """Return the administrator's rules, which no user may override."""
+    """Return Codex's requirements.toml: the administrator's rules, which no user may override."""
     return read_settings(SYSTEM / "requirements.toml", dict[str, Any])
 
 

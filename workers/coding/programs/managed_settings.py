@@ -52,7 +52,7 @@ class _Permissions(msgspec.Struct, rename="camel"):
 
 @dataclass(slots=True)
 class ManagedCopy:
-    """The part of an administrator's folder that a sandbox may see."""
+    """The files of an administrator's folder, such as /etc/claude-code, that are copied into a sandbox."""
 
     files: dict[str, tuple[bytes, int]] = field(default_factory=dict)
     """Content and mode, by the path in the folder."""

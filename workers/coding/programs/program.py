@@ -167,7 +167,7 @@ def program_of(role: Role) -> AgentProgram:
 
 
 def has_internet(role: Role) -> bool:
-    """Return whether a role's agents reach the web in every job."""
+    """Return whether a role's agents always have internet access, even if their job does not ask for it."""
     default = "true" if "login" in role.options else "false"
     return role.options.get("internet", default) == "true"
 

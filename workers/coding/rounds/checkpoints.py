@@ -26,7 +26,10 @@ logger = logging.getLogger(__name__)
 
 
 class Checkpoints:
-    """The checkpoints of one round on one worker. The first is a whole draft, and deltas follow it."""
+    """Writes the draft of a running agent to the log at intervals, during one round on one worker.
+
+    The first checkpoint is a whole draft, and the later ones are deltas.
+    """
 
     def __init__(
         self,

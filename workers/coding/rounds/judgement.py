@@ -58,10 +58,10 @@ def judge_edits(
 
 
 def leaves_conflict(path: str, before: bytes | None, after: bytes, *, is_intended: bool) -> bool:
-    """Return whether an edit leaves a conflict unresolved.
+    """Return whether a file has conflict markers after an agent's edit that it did not have before.
 
-    A conflict with the work of others always counts. Other markers may be a fixture or an example, and no
-    merge has put them into a new file.
+    The markers of a merge with others' work always count. Other markers may be a fixture or an example, so
+    they don't count in a new file, or if the agent has declared that they are intended.
     """
     if has_conflict(after) and not has_conflict(before or b""):
         return True

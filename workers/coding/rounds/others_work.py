@@ -102,7 +102,7 @@ class OthersWork:
             self.known = {file.path: file.content for file in stored.session.known}
 
     def learn(self, changes: Iterable[Change]) -> None:
-        """Count changes as known, as after `git merge`: the agent's edits of their lines land as written."""
+        """Record that the agent knows these changes, so its edits of their lines land without a question."""
         self._known_changes.update(change.number for change in changes)
 
     def select_unknown(self, changes: Iterable[Change]) -> list[Change]:
@@ -120,7 +120,10 @@ class OthersWork:
         self._notices.update(make_notice(version) for history in histories for version in history[1:])
 
     async def reconcile(self, collected: Collected) -> Reconciled:
-        """Find what the agent's edits lack of the work of others. The checkout stays as it is."""
+        """Compare an agent's edits with the changes of others, and find the changes that they would undo.
+
+        The checkout is not modified.
+        """
         by_path = {edit.path: edit for edit in collected.edits}
         edits = self._without_settled(by_path)
         changes, work = await self.read(edits)

@@ -92,7 +92,10 @@ async def add_tests(work: AddTestsWork, held: HeldChange, runs: AgentRuns) -> Pr
 
 @dataclass(slots=True)
 class _Tester:
-    """One round of a tester. If its hooks can't run, its tests wait in a draft."""
+    """One round of a coding agent that adds tests to a held proposal.
+
+    If the pre-commit hooks can't run, the tests are kept in a draft.
+    """
 
     runs: AgentRuns
     run: AgentRun

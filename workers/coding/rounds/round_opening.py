@@ -40,7 +40,7 @@ _OUTPUT_SECONDS = 10.0
 
 
 class RoundOpening:
-    """Brings an agent up to date before its first turn."""
+    """Writes an agent's first message of a round, and restores its conversation if the round has a draft."""
 
     def __init__(self, tools: Tools, state: RoundState) -> None:
         self._tools = tools

@@ -19,7 +19,7 @@ _LINK_OR_HEADING = re.compile(r"\]\([^:)]+\.md\)|^#")
 
 @dataclass(frozen=True, slots=True)
 class AgentMemory:
-    """An author's memory in one round: a folder of its home with a file for each note, and their index."""
+    """The folder in a coding agent's home in which it keeps memory notes: one file each, and an index."""
 
     home: Path
     folder: str

@@ -59,7 +59,7 @@ class ToolUse:
 
     @property
     def is_wait(self) -> bool:
-        """Whether the call lets time pass on purpose."""
+        """Whether the tool call only waits, as `sleep 30` does. Repeating such a call is not a loop."""
         return bool(_WAITING_TOOL.search(self.call.partition(" ")[0]) or _WAITING_COMMAND.search(self.call))
 
     @property

@@ -8,7 +8,7 @@ from codeconvoy.workers.sandbox.downloads import FailedRequest
 
 @dataclass(slots=True)
 class Refusals:
-    """The failed requests of one sandbox, and how many of them its agent knows."""
+    """The failed network requests of one sandbox, and how many of them were reported to its agent."""
 
     failures: Sequence[FailedRequest] = ()
     """The sandbox's proxy appends to this list."""
@@ -17,7 +17,7 @@ class Refusals:
     _taken: int = 0
 
     def take(self) -> str:
-        """Return a message about the causes that the agent has not got yet; empty if there are none."""
+        """Return a message about the failed network requests that are new to the agent; else empty."""
         new = [cause for cause, _ in self.failures[self._taken :] if cause.encode() not in self.conversation]
         self._taken = len(self.failures)
         if not new:

@@ -41,7 +41,7 @@ _REVIEWED = "Your change is reviewed before it is merged. After a rejection you 
 
 
 class Network(StrEnum):
-    """What an agent can reach."""
+    """The network that an agent's sandbox can reach: the internet, only package registries, or none."""
 
     INTERNET = "internet"
     REGISTRIES = "registries"
@@ -49,7 +49,7 @@ class Network(StrEnum):
 
 
 class Briefing(msgspec.Struct, frozen=True, kw_only=True):
-    """Facts for an agent that its task does not carry."""
+    """Facts for an agent's first message that its task lacks, such as the check and the other goals."""
 
     checks: dict[str, str] = {}
     """The commands of the check by name, which is empty if there is only one."""

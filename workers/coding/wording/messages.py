@@ -107,7 +107,10 @@ def continuation_message(unread: Sequence[UserMessage]) -> str:
 
 
 def again_message(task: Task, checks: Mapping[str, str]) -> str:
-    """Ask the agent to act on its feedback in a further round. `checks` are the commands, by name."""
+    """Return the message for an agent whose work was sent back: the task's last feedback, and advice.
+
+    `checks` are the commands of the project's check, by name.
+    """
     request = "Act on the following, and finish the task. Your edits are kept, but not merged yet:"
     feedback = task.feedback[-1]
     if task.carried and task.carried.cause and feedback.startswith(cause := task.carried.cause):
@@ -164,7 +167,7 @@ def lost_message(files: Sequence[LeftOut], command: str) -> str:
 
 
 def stacked_message(titles: Sequence[str]) -> str:
-    """Name the changes in a checkout that have not landed; empty if it has none."""
+    """Return a message that the agent's checkout includes changes still at the gate; empty if none."""
     if not titles:
         return ""
     return (

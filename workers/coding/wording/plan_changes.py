@@ -63,7 +63,10 @@ class _Answer(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def progress_message(progress: PlanProgress, path: str, width: int) -> str:
-    """Return the message with which a planner's conversation continues."""
+    """Return the message that reports the state of a running plan to its planner, and asks for changes.
+
+    The planner writes those to the file `path`. `width` agents can work at once.
+    """
     has_undone = any(step.state.is_undone for step in progress.steps)
     is_settled = progress.is_final and not has_undone and all(check.passed for check in progress.checks)
     answer_format = _FORMAT.format(

@@ -18,7 +18,7 @@ _BY_HOOK = "The pre-commit hook has edited your files. The following notice is a
 
 
 class UndoNotice(NamedTuple):
-    """Quotes the work of others that an agent's edits undo. Its texts are empty if there is none."""
+    """A message that shows an agent the changes of others which its edits undo; empty if there are none."""
 
     stored: str = ""
     """The message. It names no attached file, so a draft can store it."""
@@ -35,7 +35,7 @@ def write_notice(
     contents: Mapping[str, bytes],
     edited: Mapping[str, bytes],
 ) -> UndoNotice:
-    """Describe the changes that an agent's files lack.
+    """Return the message that shows an agent the changes of others which its edits would undo.
 
     Args:
         undoings: the files, with the changes that they lack.

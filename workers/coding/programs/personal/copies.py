@@ -51,7 +51,10 @@ class Copy(NamedTuple):
 
 
 class PersonalCopies:
-    """The personal setup of one program, for one clone."""
+    """Reads the user's own instructions and settings for one coding agent, to copy them into a sandbox.
+
+    They come from the user's home, and from the untracked files of the job's clone.
+    """
 
     def __init__(
         self, personal: Personal, login: Login | None, environment: Mapping[str, str], clone: str

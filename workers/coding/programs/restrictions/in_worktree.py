@@ -17,7 +17,7 @@ _ONLY_IN_FILES = {"sandbox", "sandbox_mode", "approval_policy", "default_permiss
 
 
 class WorktreeOptions(NamedTuple):
-    """The arguments for a program in a worktree."""
+    """The arguments that give the user's own Claude Code or Codex a project's restrictions in a worktree."""
 
     arguments: tuple[str, ...]
     guards_in: str

@@ -168,7 +168,7 @@ def _check_named_checks(path: Path, commands: Mapping[str, object]) -> None:
         is_command = isinstance(value, str) and (" " in value or value.startswith("./"))
         is_setting = name in FILE_KEYS and name not in ("check", "hooks")
         if name in ("prepare", "recheck") or (is_setting and not is_command):
-            reason = f"{name} is below [check], so it would be the name of a check, and no setting"
+            reason = f"{name} is below [check], so it would name a check instead of a setting"
             raise BadInput(str(path), reason, "Move it above the first table, or rename that check")
     try:
         validate_named_checks(commands)

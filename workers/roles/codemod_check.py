@@ -57,7 +57,7 @@ def check_codemod(role: Role) -> None:
         if known:
             remedy = f"For this kind use {known}"
         else:
-            remedy = "Name another provider: no rule set does this kind"
+            remedy = "Use another provider: codemod has no rules for this kind of role"
         raise BadInput(
             f"{field}.rules", f"{rules!r} can't do the tasks of a role of kind {role.kind}", remedy
         )

@@ -104,7 +104,7 @@ def coding_agent(role: Role, credentials: Credentials) -> tuple[AgentProgram, st
     """
     if role.kind is RoleKind.MERGE or role.next:
         field = "kind" if role.kind is RoleKind.MERGE else "next"
-        reason = "a coding agent plans, edits, reviews or tests, and has no further providers"
+        reason = "a coding agent's role can't be of kind merge, or list further providers in `next`"
         raise BadInput(f"roles.{role.name}.{field}", reason, f"Leave {field} out, or use another provider")
     program = program_of(role)
     _check_supported(role, program.preset.title)

@@ -190,7 +190,7 @@ def _role(name: str, entry: _RoleEntry, former: Role | None, directory: Path) ->
         remedy = "Leave kind out, or give the role a name of its own"
         raise BadInput(f"{field}.kind", f"{name!r} is of kind {former.kind}", remedy)
     if entry.prompt is not None and entry.prompt_file is not None:
-        raise BadInput(f"{field}.prompt_file", "prompt is given too", "Leave one of them out")
+        raise BadInput(f"{field}.prompt_file", "the role also sets prompt", "Leave one of them out")
     prompt = entry.prompt
     if entry.prompt_file is not None:
         prompt = _read_file(directory / entry.prompt_file, f"{field}.prompt_file")

@@ -78,7 +78,7 @@ def _checked(place: str, role: Role, failed: CallFailed | None) -> ModelCheck:
     server = server_of(role)
     if failed is None:
         return ModelCheck(server)
-    skip = "check_at_start = false leaves this check out"
+    skip = "to skip this check, set check_at_start = false"
     if isinstance(failed, NoCredentials):
         reason = f"{failed.error.service}: {failed.error.reason}"
         remedy = failed.error.remedy
@@ -93,7 +93,7 @@ def _checked(place: str, role: Role, failed: CallFailed | None) -> ModelCheck:
         return ModelCheck(server, BadInput(f"{place}.provider", cause + failed.reason, remedy))
     if _is_unknown_model(role, failed):
         reason = f"the server of {role.provider!r} has no model {role.model!r}"
-        return ModelCheck(server, BadInput(f"{place}.model", reason, f"Name one that it has ({skip})"))
+        return ModelCheck(server, BadInput(f"{place}.model", reason, f"Correct the name ({skip})"))
     return ModelCheck(server, note=failed.reason)
 
 

@@ -240,12 +240,12 @@ def _measure(repo: pygit2.Repository, files: Files, room: int) -> tuple[dict[str
             lengths = {blob: repo.odb.read_header(blob)[1] for blob in blobs}
             size = sum(lengths[blob] for blob in blobs)
         except KeyError as error:
-            reason = "this clone lacks some of its files: it is a partial one"
+            reason = "it is a partial clone, which lacks the contents of some files"
             remedy = "Check out all of them (git pull, git sparse-checkout disable), or give a full clone"
             raise BadInput("repository", reason, remedy) from error
     if len(files) > MAX_TREE_FILES or size > room:
         limit = f"{MAX_TREE_FILES} files or {MAX_TREE_BYTES} bytes"
-        raise BadInput("repository", f"a checkout would be over {limit}", "Work on a part of it")
+        raise BadInput("repository", f"a checkout would be over {limit}", "Use a smaller repository")
     return lengths, size
 
 

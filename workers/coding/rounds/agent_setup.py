@@ -427,7 +427,7 @@ class AgentRuns:
         if model := task.models.get(task.role):
             program = replace(program, model=replace(program.model, model=model))
         if task.choice.effort and not program.preset.takes_effort:  # this worker may have its own roles file
-            raise AgentError(f'{program.preset.title} takes no effort. Retry with --effort ""')
+            raise AgentError(f'{program.preset.title} has no effort setting. Retry with --effort ""')
         if program.preset.needs_model and not program.model.model:
             remedy = f"Add --model NAME, or set model under [roles.{task.role}] in the worker's roles file"
             raise AgentError(f"{program.preset.title} needs a model. {remedy}")

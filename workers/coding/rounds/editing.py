@@ -365,7 +365,8 @@ class EditRound:
                 return verdict
             if isinstance(verdict, Objection):
                 if verdict.is_final:
-                    raise script_error(f"is refused: {verdict.reason}", "Keep it away from these files")
+                    remedy = "Change the script so that it does not edit these files"
+                    raise script_error(f"is refused: {verdict.reason}", remedy)
                 message = paragraphs(message, verdict.message)
         return await self._run_agent(description, message)
 

@@ -96,7 +96,7 @@ def read_shown_picture(sandbox: Sandbox, path: str, directory: str) -> Upload:
         with Directory(sandbox.root) as root:
             content = root.read(place, MAX_ATTACHMENT_BYTES + 1)
     if content is None:
-        raise BadInput("picture", "its checkout, home and /tmp have no such file", "Save it there")
+        raise BadInput("picture", "the agent's checkout, home and /tmp have no such file", "Save it there")
     picture = Upload.of(path, content)
     if not picture.picture_format:
         raise BadInput("picture", "it is not a PNG, JPEG, GIF or WebP file", "Convert it")

@@ -38,7 +38,9 @@ class AgentMemory:
         for name, text in sorted(self._read_changed().items()):
             reason = self.secrets.why_refused(name, text.encode())
             if len(text) > MAX_TEXT_CHARS or len(notes) >= MAX_MEMORY_NOTES:
-                reason = f"a goal keeps {MAX_MEMORY_NOTES} notes of {MAX_TEXT_CHARS:,} characters"
+                reason = (
+                    f"the limit is {MAX_MEMORY_NOTES} notes per goal, of {MAX_TEXT_CHARS:,} characters each"
+                )
             if reason:
                 self.warn(f"the agent's note {self.secrets.safe_name(name)!a} is not kept: {reason}")
             else:

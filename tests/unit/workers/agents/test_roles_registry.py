@@ -230,7 +230,7 @@ def test_an_override_keeps_what_it_does_not_name(file: Callable[[str], Path]) ->
         (
             '[roles.generator]\nprompt = "a"\nprompt_file = "b"\n',
             "roles.generator.prompt_file",
-            "prompt is given",
+            "also sets prompt",
         ),
         ('[roles.generator]\nprompt_file = "none.md"\n', "roles.generator.prompt_file", "can't be read"),
         ('[roles.Docs]\nkind = "edit"\n', "role", "'Docs' is not a role name"),

@@ -234,7 +234,9 @@ class PersonalCopies:
             return
         self._room -= file.stat().st_size
         if self._room < 0:
-            reason = f"with it, the personal files are over {MAX_PERSONAL_BYTES // 1024**2} MB"
+            reason = (
+                f"with this file, the personal setup for agents is over {MAX_PERSONAL_BYTES // 1024**2} MB"
+            )
             raise BadInput(str(file), reason, "Move it away, or set the role's option personal = false")
         mode = Mode.EXECUTABLE if os.access(file, os.X_OK) else Mode.FILE
         self.files[place] = Copy(file.read_bytes(), mode)

@@ -118,7 +118,7 @@ def recording_statuses(command: str) -> str:
 
 
 def has_missing_program(text: str) -> bool:
-    """Return whether the statuses show any program that could not start."""
+    """Return whether the text of the file `STATUSES` has a status 126 or 127: a program could not start."""
     return _ABSENCE.search(text) is not None
 
 
@@ -128,5 +128,5 @@ def ignores_missing_program(text: str) -> bool:
 
 
 def read_statuses(text: str) -> list[tuple[int, ...]]:
-    """Return the statuses of the commands of each pipe."""
+    """Parse the file `STATUSES`, and return the exit statuses of each pipe, such as `(1, 0)` for `a | b`."""
     return [tuple(map(int, line.split())) for line in dict.fromkeys(_PIPE_STATUSES.findall(text))]

@@ -40,7 +40,7 @@ class Conversions:
     _of_bases: dict[BaseFiles, Collection[str]] = field(default_factory=dict)
 
     def under(self, rules: Mapping[str, bytes], submodules: Iterable[str]) -> Conversions:
-        """Return the conversions under other `.gitattributes` files, which are given by path."""
+        """Return a `Conversions` for other `.gitattributes` files, whose contents `rules` has by path."""
         inner = (f"{path}/{FILE_NAME}" for path in submodules)
         rules = {**rules, **{path: _RESET + rules.get(path, b"") for path in inner}}
         if not any(b"filter=" in text or b"eol=crlf" in text for text in rules.values()):
@@ -64,7 +64,10 @@ class Conversions:
         return {path: self._known[path] for path in paths if self._known.get(path, _NONE) != _NONE}
 
     def on_disk(self, files: Files, contents: ContentFile) -> dict[str, Entry]:
-        """Return entries for the files that are converted, and add what they hold on disk to `contents`."""
+        """Return new entries for the files whose bytes in a checkout differ from their blobs, by LFS or CRLF.
+
+        The converted bytes are added to `contents`, under the keys that these entries have as their blob.
+        """
         converted: dict[str, Entry] = {}
         for path, how in self.find(files).items():
             entry = files[path]
@@ -87,7 +90,10 @@ class Conversions:
         return blob
 
     def clean(self, how: Conversion, content: bytes, before: bytes) -> bytes:
-        """Return the blob of a file. `before` is its blob in the snapshot; empty if the file is new."""
+        """Convert a file's `content` on disk to its git blob: an LFS pointer, or text with LF line endings.
+
+        `before` is the file's blob in the snapshot; empty if the file is new.
+        """
         if how.driver == LFS:
             return self.lfs.clean(content)
         is_converted = how.is_crlf and _is_normalised(before) and not is_binary(content)

@@ -102,18 +102,18 @@ class WorkspaceRepositories:
 
     @property
     def is_on_disk(self) -> bool:
-        """False after the cache was emptied."""
+        """Whether these object stores still exist. False after the worker's cache was emptied."""
         return self._use.inspect() and Path(self.source.repo.path).is_dir()
 
     def at(self, commit: str) -> WorkspaceRepositories:
-        """Return new stores for another commit of the same repository."""
+        """Return a new `WorkspaceRepositories` for the same repository, with `commit` as its base."""
         return WorkspaceRepositories(replace(self.source, commit=commit), commit, self._cache, self._hosts)
 
     def new_contents(self) -> ContentFile:
         return ContentFile(self.size, self._lengths, self.store.read)
 
     def take_in(self, heads: tuple[str, ...], commits: Iterable[str]) -> tuple[tuple[str, ...], Differences]:
-        """Add commits of people to the store, unless they are lost.
+        """Copy commits that people have made into the shared object store, skipping any that are lost.
 
         Returns:
             The heads after these commits, and their changes to files that the log can't name.
@@ -240,12 +240,12 @@ def _measure(repo: pygit2.Repository, files: Files, room: int) -> tuple[dict[str
             lengths = {blob: repo.odb.read_header(blob)[1] for blob in blobs}
             size = sum(lengths[blob] for blob in blobs)
         except KeyError as error:
-            reason = "this clone lacks some of its files: it is a partial one"
+            reason = "it is a partial clone, which lacks the contents of some files"
             remedy = "Check out all of them (git pull, git sparse-checkout disable), or give a full clone"
             raise BadInput("repository", reason, remedy) from error
     if len(files) > MAX_TREE_FILES or size > room:
         limit = f"{MAX_TREE_FILES} files or {MAX_TREE_BYTES} bytes"
-        raise BadInput("repository", f"a checkout would be over {limit}", "Work on a part of it")
+        raise BadInput("repository", f"a checkout would be over {limit}", "Use a smaller repository")
     return lengths, size
 
 

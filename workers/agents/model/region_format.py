@@ -54,7 +54,7 @@ def how(mark: str = "") -> str:
 
 @dataclass(frozen=True, slots=True)
 class Filling:
-    """The resolutions of regions in an answer, by number."""
+    """A model's answer to a merge: for each numbered region, its new lines or why it can't be resolved."""
 
     lines: Mapping[int, tuple[str, ...]] = field(default_factory=dict)
     conflicts: Mapping[int, str] = field(default_factory=dict)
@@ -157,7 +157,9 @@ def _number(block: Delimited) -> int:
 
 
 def content_of(merge: PartialMerge, filled: Mapping[int, Sequence[str]]) -> bytes:
-    """Return the merged file. Lines that a side has keep their bytes, new ones get the end that most have.
+    """Return the merged file, in which each conflicting region is replaced by its lines from `filled`.
+
+    A line that either side has keeps its bytes. A new line gets the file's usual line ending.
 
     Raises:
         Unwritable: a line holds what the file's encoding can't hold.

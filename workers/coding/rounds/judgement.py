@@ -58,10 +58,10 @@ def judge_edits(
 
 
 def leaves_conflict(path: str, before: bytes | None, after: bytes, *, is_intended: bool) -> bool:
-    """Return whether an edit leaves a conflict unresolved.
+    """Return whether a file has conflict markers after an agent's edit that it did not have before.
 
-    A conflict with the work of others always counts. Other markers may be a fixture or an example, and no
-    merge has put them into a new file.
+    The markers of a merge with others' work always count. Other markers may be a fixture or an example, so
+    they don't count in a new file, or if the agent has declared that they are intended.
     """
     if has_conflict(after) and not has_conflict(before or b""):
         return True
@@ -151,7 +151,10 @@ def unapplied_work(files: Sequence[LeftOut], command: str) -> Objection:
 
 
 def undoes_others(undoings: Sequence[Undoing]) -> Objection:
-    """Object to edits that would undo the work of others. The caller adds the notice that shows this work."""
+    """Return the `Objection` for edits that would undo changes which others have landed.
+
+    Its message for the agent is empty: the caller adds the notice that quotes those changes.
+    """
     named = _brief(messages.listed([undoing.path for undoing in undoings]), len(undoings))
     reason = f"it would undo the work of others in {named}"
     paths = tuple(dict.fromkeys(undoing.path for undoing in undoings))

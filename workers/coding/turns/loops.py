@@ -51,7 +51,7 @@ class ToolUse:
 
     @cached_property
     def result(self) -> str:
-        """The output without ids and times."""
+        """The tool's output without ids and times, so that repeated calls compare as equal."""
         return without_noise(_NOISE.sub("", json.dumps(_unwrapped(self.output), sort_keys=True)))
 
     def repeats(self, other: ToolUse) -> bool:
@@ -59,7 +59,7 @@ class ToolUse:
 
     @property
     def is_wait(self) -> bool:
-        """Whether the call lets time pass on purpose."""
+        """Whether the tool call only waits, as `sleep 30` does. Repeating such a call is not a loop."""
         return bool(_WAITING_TOOL.search(self.call.partition(" ")[0]) or _WAITING_COMMAND.search(self.call))
 
     @property
@@ -93,7 +93,7 @@ class Loop(NamedTuple):
 
 
 class _Noticed(NamedTuple):
-    """A loop and the agent's edits at the time of its notice."""
+    """The state when an agent was warned of a loop: its counts of tool calls and runs, and its edits."""
 
     total: int
     earlier_runs: int

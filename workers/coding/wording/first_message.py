@@ -41,7 +41,7 @@ _REVIEWED = "Your change is reviewed before it is merged. After a rejection you 
 
 
 class Network(StrEnum):
-    """What an agent can reach."""
+    """The network that an agent's sandbox can reach: the internet, only package registries, or none."""
 
     INTERNET = "internet"
     REGISTRIES = "registries"
@@ -49,7 +49,7 @@ class Network(StrEnum):
 
 
 class Briefing(msgspec.Struct, frozen=True, kw_only=True):
-    """Facts for an agent that its task does not carry."""
+    """Facts for an agent's first message that its task lacks, such as the check and the other goals."""
 
     checks: dict[str, str] = {}
     """The commands of the check by name, which is empty if there is only one."""
@@ -125,7 +125,7 @@ def _outline(goal: str) -> str:
 
 
 def plan_note(task: Task, briefing: Briefing, *, gets_notes: bool = False) -> str:
-    """Return the plan of a step, and how to work on it; empty for any other task."""
+    """Return the plan that a task is a step of, with the rules for steps; empty without a plan."""
     is_checked = task.terms.is_gated and bool(briefing.checks)
     return task.plan and paragraphs(task.plan, step_rules(is_checked=is_checked, gets_notes=gets_notes))
 
@@ -155,7 +155,10 @@ def first_message(
 
 
 def project_notes(task: Task, briefing: Briefing, check_notice: str = "") -> str:
-    """Describe how to run the project's tests, and what is installed. `check_notice` follows a check."""
+    """Return the part of an agent's first message on how to run the project's tests, and what is installed.
+
+    `check_notice` is added only if the project has a check.
+    """
     some_tests = () if 0 < briefing.check_seconds < FEW_SECONDS else briefing.some_tests
     notes = [
         _directory_note(task.directory),

@@ -63,7 +63,10 @@ class _Answer(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def progress_message(progress: PlanProgress, path: str, width: int) -> str:
-    """Return the message with which a planner's conversation continues."""
+    """Return the message that reports the state of a running plan to its planner, and asks for changes.
+
+    The planner writes those to the file `path`. `width` agents can work at once.
+    """
     has_undone = any(step.state.is_undone for step in progress.steps)
     is_settled = progress.is_final and not has_undone and all(check.passed for check in progress.checks)
     answer_format = _FORMAT.format(
@@ -102,7 +105,9 @@ def _describe_check(check: CheckState) -> str:
 
 
 def parse_changes(content: bytes, progress: PlanProgress, roles: Sequence[str]) -> Planned:
-    """Return a planner's answer in a further turn, without what it has written before.
+    """Parse the JSON with which a planner changes its running plan: new steps, withdrawals and messages.
+
+    Steps and a contract that the planner has written in an earlier turn are left out.
 
     Raises:
         BadInput, msgspec.DecodeError: the answer is not valid.

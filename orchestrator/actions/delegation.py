@@ -1,4 +1,4 @@
-"""Decides what an agent may start and continue in the name of its user."""
+"""Limits the jobs, retries and follow-ups that a user's own coding agent starts in that user's name."""
 
 import math
 from collections.abc import Sequence
@@ -26,10 +26,11 @@ LEAST_USD = 0.01
 def delegated_job(
     spec: JobSpec, usd: float | None, project_usd: float | None, *, is_sandboxed: bool
 ) -> JobSpec:
-    """Return the job as an agent may start it: with a budget of `usd`, or else that of convoy.toml.
+    """Return a job that the user's coding agent wants to start, with the limits that apply to such a caller.
 
-    A finder can do nothing that the agent of a goal can't, as long as both run in the sandbox. But it decides
-    how much work there is, so a person approves a pilot.
+    Its budget is `usd`, or else `project_usd`, that of convoy.toml. A campaign gets a pilot that a person
+    must approve: its finder can do nothing that the agent of a goal can't, as long as both run in the
+    sandbox, but it decides how much work there is.
 
     Raises:
         BadInput: the budget is above the project's, or a finder would run without a sandbox.
@@ -49,9 +50,10 @@ def delegated_job(
 
 
 def key_of_job(spec: JobSpec, head: str) -> str:
-    """Return a key that is the same for the same work on the commit `head`, whatever its budget.
+    """Return a submission key, so that repeated requests for the same work on commit `head` start one job.
 
-    It matters whether uncommitted changes are included, but not which: the caller goes on editing.
+    The budget does not affect the key. It matters whether uncommitted changes are included, but not which:
+    the caller goes on editing.
     """
     start = head if spec.ref == "HEAD" else f"{head} with changes"
     work = replace(with_budget(spec, 0), ref=start)
@@ -59,9 +61,11 @@ def key_of_job(spec: JobSpec, head: str) -> str:
 
 
 def delegated_successor(successor: JobSpec, job: JobState, jobs: Sequence[JobState], limit: float) -> JobSpec:
-    """Return a retry or follow-up of `job` with what is left of the first job's budget, and of `limit`.
+    """Cap the budget of a retry or follow-up that the user's coding agent starts at what is left to spend.
 
-    The limit also applies to the jobs' account, since another client may be handing out the same rest.
+    `job` and all its retries and follow-ups may together spend the first job's budget, and at most `limit`
+    dollars. That total is also set on their shared account, since another client may be handing out the same
+    rest.
 
     Raises:
         BadInput: nothing is left, or the retry would skip the approval of a pilot.
@@ -85,7 +89,10 @@ def delegated_successor(successor: JobSpec, job: JobState, jobs: Sequence[JobSta
 
 
 def job_with_text(job: JobState, task: TaskState | None, text: str, jobs: Sequence[JobState]) -> str:
-    """Return the id of the job that has this text already, as a rule or as the task's last message."""
+    """Detect a repeated message: return the id of the job that already has `text`, or else an empty text.
+
+    Without a `task`, look among the job's rules. With one, compare `text` with the task's last message.
+    """
     if task is None:
         job = latest_retry(job, jobs)
         if text in job.rule_texts:

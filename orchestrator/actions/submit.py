@@ -75,7 +75,7 @@ class Preview:
         return msgspec.structs.replace(self.short or self.spec, workspace=workspace, ref=self.spec.ref)
 
     def with_efforts(self, efforts: Mapping[str, str]) -> Preview:
-        """Add the efforts of some roles to the job."""
+        """Return a copy in which the job also has `efforts`, the reasoning effort for each role's name."""
 
         def completed(spec: JobSpec) -> JobSpec:
             return msgspec.structs.replace(spec, efforts={**spec.efforts, **efforts})
@@ -121,7 +121,10 @@ def preview(job: JobSpec, roles: Mapping[str, Role], cache: Path) -> Preview:
 
 
 def with_project_settings(spec: JobSpec, roles: Mapping[str, Role], source: Source) -> JobSpec:
-    """Return a job as the fold will complete it, if its ref does not move meanwhile."""
+    """Return a job's spec with the settings of its convoy.toml filled in, as the fleet will fill them in.
+
+    The fleet's result differs if the job's ref moves before the git worker reads the file.
+    """
     edits = spec.given.uncommitted if spec.given else ()
     files = SettingsFiles.at(source.repo, source.commit).with_edits(edits)
     return choose_settings(files, resolve_goals(spec, roles)).spec
@@ -186,7 +189,10 @@ async def workspace_of(fleet: Fleet, job_preview: Preview, job_id: str) -> str:
 
 
 async def wait_for_import(fleet: Fleet, job_id: str) -> Imported | None:
-    """Return the git worker's answer for a job that was just submitted; None if it is not known yet."""
+    """Wait until the git worker has read a new job's repository, and return its `Imported` record.
+
+    Return None if the job is queued, or if the record does not come within `CHOICE_SECONDS`.
+    """
     try:
         async with asyncio.timeout(CHOICE_SECONDS):
             job = await wait_for(lambda: fleet.jobs().job(job_id), CHOICE_SECONDS)

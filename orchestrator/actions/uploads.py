@@ -14,7 +14,7 @@ from codeconvoy.schemas.parts.attachments import Attachment, Upload, without_con
 
 
 async def store_uploads(fleet: Fleet, attachments: Iterable[Attachment]) -> None:
-    """Store each content that these attachments bring along, once.
+    """Write the content of each attachment that is an `Upload` to the topic `results`, once for each hash.
 
     Raises:
         Unavailable: the broker can't be reached.
@@ -32,7 +32,7 @@ async def store_uploads(fleet: Fleet, attachments: Iterable[Attachment]) -> None
 
 
 def without_uploads(spec: JobSpec) -> JobSpec:
-    """Return a job that only names its attachments."""
+    """Return a job's spec in which the attachments lack their contents, which `store_uploads` writes."""
     if not spec.all_attachments:
         return spec
     if given := spec.given:

@@ -52,7 +52,11 @@ class AppliedBranch:
 
 
 async def read_branch_jobs(fleet: Fleet) -> list[JobState]:
-    """Return the open jobs, those whose local branches still exist, and those that carry their work."""
+    """Load the jobs that `find_applied_branches` needs to decide which result branches can be deleted.
+
+    These are the open jobs, the jobs whose result branch still exists in a local repository, and the jobs
+    that have carried the goals of those to another workspace.
+    """
     workspaces = fleet.workspaces()
     projection = fleet.jobs()
     jobs = {job.job_id: job for job in await projection.recent(ended=0)}
@@ -79,9 +83,10 @@ def _with_local_branch(views: Sequence[WorkspaceView], cache: Path) -> set[str]:
 
 
 def find_applied_branches(jobs: Sequence[JobState], cache: Path) -> Iterator[AppliedBranch]:
-    """Yield the jobs' result branches that were merged, rebased or squashed, and that nothing uses.
+    """Yield the result branches that the user has merged, rebased or squashed, and that can be deleted.
 
-    A branch whose work was all carried into an applied result is one of them.
+    A branch also counts if all its goals were carried into another result, and the user has applied that
+    result. A branch is left out if it is checked out, or if an open job uses its workspace.
     """
     in_use = {job.spec.workspace for job in jobs if job.spec and not job.ended}
     applied: set[str] = set()

@@ -72,7 +72,7 @@ MAX_LISTED = 100
 
 
 class ApplyOutcome(StrEnum):
-    """The result of `apply`."""
+    """What `convoy apply` has done to the user's branch."""
 
     MERGED = "merged"
     SQUASHED = "squashed"
@@ -83,7 +83,7 @@ class ApplyOutcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Applied:
-    """The result of `apply`."""
+    """The report of one `convoy apply`: its outcome, the branch's new commit, and sentences for the user."""
 
     job_id: str
     outcome: ApplyOutcome
@@ -113,7 +113,7 @@ class ApplyTarget:
 
 @dataclass(frozen=True, slots=True)
 class ApplyOptions:
-    """How `apply` protects the user's branch."""
+    """The choices of one `convoy apply`: the check, conflict markers, and a prompt for a passphrase."""
 
     check: ApplyCheck | None = field(default_factory=ApplyCheck)
     """None: the user has chosen to skip the check."""
@@ -127,7 +127,11 @@ _DEFAULTS = ApplyOptions()
 
 
 def read_tips(changes: JobChanges, cache: Path) -> tuple[str, str, str | None, int] | None:
-    """Return what `find_apply_target` depends on in git: the branch, both tips, the number of remotes."""
+    """Return the git state on which `find_apply_target` depends, so that a caller can notice a change.
+
+    That is the user's branch, its tip, the tip of the result branch, and the number of remotes. Return None
+    if the job has no workspace, or a repository can't be opened.
+    """
     if changes.workspace is None:
         return None
     try:
@@ -139,7 +143,10 @@ def read_tips(changes: JobChanges, cache: Path) -> tuple[str, str, str | None, i
 
 
 def find_apply_target(changes: JobChanges, cache: Path) -> ApplyTarget | None:
-    """Return the job's own working tree; None if it is not on this machine, or on no branch."""
+    """Return the working tree in which a job was started, with the plan for applying the job's result there.
+
+    Return None if the job has no changes, or the working tree is not on this machine or is on no branch.
+    """
     if changes.workspace is None or not changes.own:
         return None
     try:
@@ -162,7 +169,9 @@ def find_working_tree(base: Base, cache: Path) -> Path:
 
 
 def preview_apply(changes: JobChanges, directory: Path | None, cache: Path) -> tuple[str, ApplyPlan]:
-    """Return the branch that `apply` would change, and its plan. Without a clone, it is the job's ref.
+    """Return the name of the branch that `convoy apply` would change, and the plan for that branch.
+
+    If this machine has no working tree of the repository, the plan is for the ref from which the job started.
 
     Raises:
         BadInput, Unavailable: `apply` would fail, too.
@@ -212,7 +221,9 @@ def _plan(
 
 @dataclass(frozen=True, slots=True)
 class PendingApply:
-    """A result and the working tree that gets it. Nothing has changed yet, so the user can still be asked.
+    """A planned `convoy apply`: a result, and the working tree that is to get it.
+
+    Nothing has changed yet, so the user can still be asked.
 
     The methods block. They raise `BadInput` if they would touch uncommitted work, and `MergeRefused` if the
     result does not fit the branch.
@@ -241,13 +252,14 @@ class PendingApply:
 
     @property
     def can_separate(self) -> bool:
-        """Whether the job's own changes apply without those of other jobs."""
+        """Whether the job's own commits can be cherry-picked onto the branch without other jobs' commits."""
         return bool(self.plan.own) and pick(self.target.repo, self.plan.own, self.target.head) is not None
 
     def with_foreign(self) -> PendingApply:
-        """Return a copy that also applies the commits on which the result builds.
+        """Return a copy of this plan that also brings the commits in `plan.left_out`.
 
-        Only the user can choose that.
+        The result builds on those commits, and the user's branch lacks them. Only the user can choose to add
+        them.
         """
         target = self.target
         plan = plan_apply(
@@ -285,7 +297,10 @@ class PendingApply:
         return replace(applied, other_jobs=(*joined, *plan.other_jobs))
 
     def apply_alone(self, options: ApplyOptions = _DEFAULTS) -> Applied:
-        """Commit the job's own changes. No gate has seen them without the others."""
+        """Put only the job's own changes on the user's branch, as one commit, without other jobs' work.
+
+        The gate has never checked these changes without the others.
+        """
         self.target.check_idle()
         if not self.can_separate:
             raise BadInput("job", f"{self._short} builds on the other work", "Apply all of it")
@@ -296,7 +311,10 @@ class PendingApply:
         return replace(applied, notes=(*applied.notes, note))
 
     def take_out(self, options: ApplyOptions = _DEFAULTS) -> Applied:
-        """Remove the undone work from the branch, and bring nothing else."""
+        """Revert on the user's branch the work that was applied and later dropped with `convoy undo`.
+
+        Other pending work of the result is not applied.
+        """
         if not self.plan.undoes:
             return self._result(ApplyOutcome.ALREADY_APPLIED, f"{self.branch} has no work that was dropped")
         if len(self.plan.undoes) == len(self.plan.new):
@@ -436,7 +454,7 @@ class PendingApply:
 
     @property
     def has_own_edits(self) -> bool:
-        """Whether the branch has all edits of the plan's own commits already."""
+        """Whether the user's branch already contains every edit that the commits in `plan.own` make."""
         assert self.changes.workspace is not None, "the job has changes"
         return has_edits(
             self.target.repo, self.target.head, self.plan.own, self.changes.workspace.base.commit
@@ -643,7 +661,11 @@ async def prepare_changes(
 
 
 async def find_applied_work(fleet: Fleet, job: JobState, directory: Path | None) -> PendingApply | None:
-    """Return the removal of undone work from the user's branch; None if no branch at hand has such work."""
+    """Plan the `convoy apply` that reverts a job's dropped work on the user's branch.
+
+    The working tree around `directory` is used, or else the job's own. Return None if neither can be opened,
+    or if the branch has no work that was dropped.
+    """
     for candidate in dict.fromkeys((directory, None)):
         with suppress(BadInput, Unavailable):
             pending = await prepare_apply(fleet, job, candidate)

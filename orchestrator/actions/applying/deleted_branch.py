@@ -1,4 +1,4 @@
-"""Advice for a result whose user has deleted the branch that it follows, as is usual after a merge."""
+"""Advises a user who has deleted the branch from which a job started, as is usual after a merge."""
 
 import shlex
 
@@ -9,7 +9,10 @@ from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
 
 def deleted_branch_advice(view: WorkspaceView, job_id: str) -> str:
-    """Return how to update a result whose local branch is gone; empty if nothing shows that it is."""
+    """Return the commands that restore a job's deleted start branch, and update and apply the job's result.
+
+    Return an empty text if that branch still exists in the local repository, or if this can't be found out.
+    """
     base = view.base
     if base.ref in (base.commit, base.branch) or view.has_pull_request:
         return ""

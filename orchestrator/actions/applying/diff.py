@@ -96,7 +96,11 @@ async def read_result_diff(
     with_binary: bool = True,
     with_undo_note: bool = True,
 ) -> JobDiff:
-    """Return the diff of a whole job, with all else that `apply` would bring to the user's branch."""
+    """Return the diff of a job's changes, with notes on what else `convoy apply` would do.
+
+    The notes name, for example, conflicts with the user's branch, and other jobs' commits that would come
+    along.
+    """
     diff = await diff_of(fleet, changes, with_binary=with_binary, with_undo_note=with_undo_note)
     published = changes.workspace.published if changes.workspace else None
     if not changes.own or published is None or published.change < changes.own[0].number:

@@ -1,4 +1,4 @@
-"""Decides which commits of a result reach the user's branch as one: a goal's first, and its follow-ups.
+"""Groups the commits of a result, so that a goal and its follow-ups reach the user's branch as one commit.
 
 A follow-up moves up to its goal, as in `git rebase --autosquash`. It stays in its place if it edits lines of
 a commit that lies between. Commits that the user's branch has already are never rewritten.
@@ -24,7 +24,11 @@ MAX_COMMITS = 200
 def group_by_goal(
     changes: JobChanges, target: MergeTarget, commits: Sequence[pygit2.Commit]
 ) -> list[list[pygit2.Commit]]:
-    """Return the commits in their new order, with one list for each commit that the branch is to get."""
+    """Split a result's commits into groups, each of which becomes one commit on the user's branch.
+
+    For example, goal A, goal B and a follow-up of A give [[A, follow-up], [B]]. If the commits must not be
+    rewritten, as when they were pushed, each is a group of its own.
+    """
     view = changes.workspace
     assert view is not None, "the job has changes"
     jobs = [*changes.attempts, *changes.neighbours, *changes.jobs]

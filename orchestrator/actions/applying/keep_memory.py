@@ -1,4 +1,4 @@
-"""Writes the notes of applied goals to the folder from which later agents get them."""
+"""Saves the notes that agents have written for later agents, once the user has applied their goals."""
 
 from collections.abc import Iterable
 from pathlib import Path
@@ -13,7 +13,11 @@ from codeconvoy.workers.git.linked_worktrees import memory_folder
 
 
 def keep_memory(inbox: BranchInbox | None) -> tuple[str, ...]:
-    """Write the new notes of a result's applied goals. Return a sentence for the user if there are any."""
+    """Write the agents' notes on applied goals to the repository's memory folder, which later agents get.
+
+    Each note is written only once. Return a sentence for the user if there are new notes, or if writing
+    fails.
+    """
     if inbox is None or not inbox.is_local:
         return ()
     folder = memory_folder(Path(inbox.repository))
@@ -32,7 +36,10 @@ def keep_memory(inbox: BranchInbox | None) -> tuple[str, ...]:
 
 
 async def keep_merged_memory(fleet: Fleet, spec: JobSpec) -> tuple[str, ...]:
-    """Before a job begins, keep the notes of goals that were merged with git or on a forge."""
+    """Run `keep_memory` before a new job begins, for goals that were merged without `convoy apply`.
+
+    The user may have merged them with git or on a forge. Return the sentences for the user.
+    """
     repository = Path(spec.repository)
     reports = (state.task.report for job in await fleet.jobs().recent() for state in job.tasks.values())
     if repository.is_absolute() and _select_new(memory_folder(repository), reports):

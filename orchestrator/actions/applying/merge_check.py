@@ -1,4 +1,4 @@
-"""Runs the checks that the verdict on a merge needs, on this machine, and words that verdict."""
+"""Runs the project's checks on this machine before `convoy apply` merges a result, and words the verdict."""
 
 import os
 from collections.abc import Callable, Mapping, Sequence
@@ -53,7 +53,7 @@ _NOT_STARTED = (126, 127)
 
 
 class ResultRefused(BadInput):
-    """A result can't be applied as it and the user's branch are now."""
+    """`convoy apply` refuses a result until that result or the user's branch changes."""
 
     def __init__(self, field: str, reason: str, remedy: str, cause: RefusalCause) -> None:
         super().__init__(field, reason, remedy)
@@ -74,7 +74,7 @@ class MergeRefused(ResultRefused):
 
 
 class GoalRefused(BadInput):
-    """A goal conflicts or fails the check without the others."""
+    """`convoy apply GOAL` is refused: without the other goals, this goal conflicts or fails the check."""
 
     def __init__(self, goal_id: str, reason: str, earlier: str, *, can_adapt: bool) -> None:
         self.can_adapt = can_adapt
@@ -112,7 +112,10 @@ class _Merge:
 
 
 def read_settings(changes: JobChanges, target: MergeTarget) -> ResultSettings:
-    """Return the settings that a working tree has for a result, or raise `BadInput`."""
+    """Read the convoy.toml files of the user's working tree, to choose the checks that a result must pass.
+
+    Uncommitted edits of these files count. Raise `BadInput` if the settings are invalid.
+    """
     job = changes.latest
     files = SettingsFiles.at(target.repo, target.head)
     files = files.with_edits(files.read_edits(target.root, job.spec.directory if job.spec else ""))
@@ -121,7 +124,10 @@ def read_settings(changes: JobChanges, target: MergeTarget) -> ResultSettings:
 
 
 def checking_here(settings: Settings, log: CommandLog) -> CheckCommit:
-    """Return a function that checks in this machine's sandbox. All its runs are split in the same way."""
+    """Return a function that runs a job's check on a commit, in this machine's sandbox.
+
+    All calls of that function split the check into pieces in the same way.
+    """
     return partial(_check_here, settings, log, Spread())
 
 
@@ -160,7 +166,10 @@ class ApplyCheck:
     """The parts of the result that the same command has merged before. Their checks must still pass."""
 
     def judge(self, changes: JobChanges, target: MergeTarget, tree: pygit2.Oid, what: str) -> Sequence[str]:
-        """Return a sentence on each verdict; none if there is no check, or the tree has passed it before.
+        """Run the checks on `tree`, the files after the merge, and raise if the merge must not be made.
+
+        Return a sentence for the user on each verdict. There is none if there is no check, or if these files
+        have passed it before. `what` names the merged work in messages.
 
         Raises:
             MergeRefused: the tree breaks a check that an update would run.

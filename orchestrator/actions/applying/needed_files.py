@@ -25,7 +25,10 @@ MAX_TRIALS = 6
 
 
 def commit_first(root: Path, why: str, paths: Collection[str]) -> BadInput:
-    """Return a refusal with a command that commits these files, and nothing else that is staged."""
+    """Return the error that asks the user to commit some files before `convoy apply`.
+
+    The error has a git command that commits these files, and nothing else that is staged.
+    """
     names = sorted(paths)
     git = "git" if root == Path.cwd() else f"git -C {shlex.quote(str(root))}"
     command = f"{git} commit -- {shlex.join(names)}"
@@ -36,7 +39,11 @@ def commit_first(root: Path, why: str, paths: Collection[str]) -> BadInput:
 
 
 class FileSearch:
-    """Repeats the check of a refused merge with some of the uncommitted files, as the agents had them."""
+    """Finds out which of the user's uncommitted files a merge needs in order to pass the check.
+
+    The agents had these files through `--include-uncommitted`, and the user's branch lacks them. The search
+    adds some of them to the merged files, and repeats the check.
+    """
 
     def __init__(
         self, check: ApplyCheck, changes: JobChanges, target: MergeTarget, plan: ApplyPlan, tree: pygit2.Oid
@@ -49,7 +56,10 @@ class FileSearch:
         self._outcomes: dict[tuple[str, str, str], CommandOutcome] = {}
 
     def needed_among(self, paths: Sequence[str]) -> set[str]:
-        """Return files with which the check accepts the merge; none if the failure has another cause."""
+        """Return those of the uncommitted `paths` that have to be added for the merge to pass the check.
+
+        Return an empty set if the check also fails with all of them.
+        """
         needed = set(paths)
         if not (needed and self._passes_with(needed)):
             return set()

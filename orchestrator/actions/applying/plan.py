@@ -25,7 +25,10 @@ from codeconvoy.workers.runtime.projection.undoes import is_undo
 
 @dataclass(frozen=True, slots=True)
 class ApplyPlan:
-    """The work that a branch lacks of a job's result. Lists of commits begin with the oldest."""
+    """The commits of a result that the user's branch lacks, and how `convoy apply` would merge them.
+
+    Lists of commits begin with the oldest.
+    """
 
     commit: str
     """The commit that holds the result."""
@@ -67,20 +70,20 @@ class ApplyPlan:
 
     @property
     def contributing(self) -> list[pygit2.Commit]:
-        """The commits of which the branch gets any edits."""
+        """The commits in `new` whose edits reach the user's branch: those not wholly dropped."""
         unwanted = self.dropped - self.partly_dropped
         return [commit for commit in self.new if commit.id not in unwanted]
 
     @property
     def edited_included(self) -> frozenset[str]:
-        """The included files that the work edits."""
+        """The files of `--include-uncommitted` that the agents' incoming commits edit."""
         if not self.included:
             return frozenset()
         return self.included.intersection(path for one in self.contributing for path in changed_paths(one))
 
     @property
     def kept(self) -> list[pygit2.Commit]:
-        """The commits that may reach the branch's history."""
+        """The commits in `new` that are not in `dropped`. Only these may appear in the user's history."""
         return [commit for commit in self.new if commit.id not in self.dropped]
 
 
@@ -102,9 +105,10 @@ def plan_apply(
     *,
     with_foreign: bool = False,
 ) -> ApplyPlan:
-    """Return what the result in `commit` would bring to `head`.
+    """Plan the merge of a result, whose tip is `commit`, into the user's branch, whose tip is `head`.
 
-    `with_foreign` adds the commits on which the result builds, and which `head` lacks.
+    The changes in `recorded` were applied before, and stay out. `with_foreign` adds the commits on which the
+    result builds, and which `head` lacks.
     """
     workspace = changes.workspace
     assert workspace is not None, "the job has changes"

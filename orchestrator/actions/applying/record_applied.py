@@ -1,4 +1,4 @@
-"""Records on the log which changes the user's branch has received."""
+"""Records in Kafka which changes of a result the user has applied to their branch."""
 
 from redis import RedisError
 
@@ -17,7 +17,9 @@ from codeconvoy.workers.result.ledger import ResultLedger
 
 
 async def record_applied(fleet: Fleet, job: JobState) -> BranchInbox | None:
-    """Record the applied changes of the result that a job is part of, and return that result.
+    """Find out in git which changes of a job's result the user's branch has, and record that in Kafka.
+
+    Return the result that the job is part of; None if there is none.
 
     Raises:
         Unavailable: the broker can't be reached, or the projection is too far behind.
@@ -46,7 +48,7 @@ def _is_final(fleet: Fleet, ledger: ResultLedger) -> bool:
 
 
 async def record_pushed(fleet: Fleet, spec: JobSpec) -> None:
-    """Record applied work before a job on a clone's remote begins.
+    """Record which earlier results the user has applied, before a job starts on their clone's remote.
 
     If the user has rewritten that work before pushing it, only the clone's reflog shows that it was applied.
     """
@@ -68,7 +70,11 @@ async def _record_in_groups(fleet: Fleet, inbox: BranchInbox) -> None:
 
 
 async def after_apply(fleet: Fleet, job: JobState) -> tuple[str, ...]:
-    """Record a finished merge, and return notes. A failure is one too, since the branch has changed."""
+    """After `convoy apply` has merged, record that in Kafka and save the agents' notes.
+
+    Return sentences for the user. A failure to record is returned as a sentence and not raised, since the
+    user's branch has changed already.
+    """
     try:
         inbox = await record_applied(fleet, job)
     except (Unavailable, RedisError) as error:

@@ -1,4 +1,4 @@
-"""Records on the log that `convoy apply` has refused a result, so that no screen advises it again."""
+"""Records in Kafka that `convoy apply` has refused a result, so that `convoy status` stops suggesting it."""
 
 import asyncio
 import logging
@@ -25,9 +25,10 @@ MAX_REASON_CHARS = 500
 
 
 async def after_refusal(fleet: Fleet, parts: Sequence[PendingApply], error: BadInput | Unavailable) -> None:
-    """Record why these parts were not applied, and wait until screens show that.
+    """Record in Kafka why `convoy apply` has refused a result, and wait until the projection has that.
 
-    An obstacle in the working tree is not recorded, since it ends without a commit.
+    An obstacle in the working tree, such as an uncommitted file, is not recorded: the user can remove it
+    without a commit, and the record would then be out of date.
     """
     last = parts[-1]  # trial merges move only the head of the first part
     if isinstance(error, ResultRefused):

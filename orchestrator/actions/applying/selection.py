@@ -54,7 +54,9 @@ from codeconvoy.workers.runtime.projection.protocol import Change
 async def prepare_wanted(
     fleet: Fleet, wanted: str | None, directory: Path, *, squash: bool = False
 ) -> list[PendingApply]:
-    """Plan the merges of the current branch's whole result, of a job, or of one goal.
+    """Plan `convoy apply [ID]`, where `wanted` is the id of a job or of a goal.
+
+    Without an id, plan the whole result of the current branch. That may take several merges.
 
     Raises:
         BadInput, Unavailable: as for `prepare_apply`.
@@ -89,7 +91,10 @@ async def _check_not_apart(fleet: Fleet, changes: JobChanges) -> None:
 async def prepare_whole(
     fleet: Fleet, read: Callable[[], Awaitable[WholeResult]], directory: Path, squash: bool
 ) -> list[PendingApply]:
-    """Plan the merges of the result that `read` returns."""
+    """Plan `convoy apply` without an id: one merge for each part of the branch's result that is ready.
+
+    `read` loads that result. It is called again after a fetch or a publication, which may change the result.
+    """
     whole = await read()
     if (view := whole.parts[-1].changes.workspace) and find_clone(view.base.repository):
         # The user may have dropped the goals, by deleting their branch on the remote.
@@ -187,7 +192,10 @@ def _describe_later_work(goals: Sequence[GoalView]) -> tuple[str, ...]:
 async def prepare_goal(
     fleet: Fleet, job: JobState, state: TaskState, directory: Path, *, squash: bool = False
 ) -> PendingApply:
-    """Plan to bring one goal: again if the user has removed it, and otherwise its pending changes.
+    """Plan `convoy apply GOAL`.
+
+    If the user has applied the goal and then removed its code, the plan restores that code. Otherwise the
+    plan brings the goal's changes that are not applied yet.
 
     Raises:
         BadInput: it is not ready, or can't be told apart from the other work.
@@ -282,7 +290,9 @@ def _commit_of(repo: pygit2.Repository, ledger: ResultLedger, change: Change) ->
 
 
 def apply_together(parts: Sequence[PendingApply], options: ApplyOptions) -> Applied:
-    """Apply all parts of a result, or none. Each is checked on top of those before it, also by their checks.
+    """Merge several planned parts of a result into the user's branch: all of them, or none.
+
+    Each part is merged on top of the earlier parts, and must pass their checks as well as its own.
 
     Without the check, the first conflict is left to the user, and the parts after it stay pending.
 

@@ -1,4 +1,4 @@
-"""Keeps a branch from the user and from the forge while it contradicts the user's choice of goals."""
+"""Refuses to apply or push a result branch that does not yet reflect the user's drop or restore of a goal."""
 
 from collections.abc import Iterable
 
@@ -10,7 +10,7 @@ from codeconvoy.workers.result.ledger import ResultLedger
 
 
 def check_settled(ledger: ResultLedger, job_id: str, jobs: Iterable[JobState]) -> None:
-    """Refuse a result whose branch does not show the user's latest choice of goals."""
+    """Raise `BadInput` if a result branch still has a dropped goal, or lacks a restored one."""
     update = f"convoy update {job_id}"
     titles = {task_id: goal_title(author.task) for task_id, author in authors_of_changes(jobs).items()}
     if dropped := [titles.get(change.task_id, change.summary) for change in ledger.open_drops]:

@@ -1,4 +1,4 @@
-"""Proposes the draft of a failed or cancelled task in the name of a person."""
+"""Submits the unfinished edits of a failed or cancelled task for landing, in the name of the user."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -34,7 +34,7 @@ lazy from codeconvoy.workers.roles.sandboxes import preparations_of
 
 @dataclass(frozen=True, slots=True)
 class Rescued:
-    """The result of `rescue`."""
+    """What became of a failed task's draft that the user has submitted for landing with `rescue`."""
 
     task_id: str
     """The task id of the person's proposal, which belongs to no job."""

@@ -21,7 +21,9 @@ Choice = Callable[[Clash], bytes]
 
 
 def take(opened: LoadedConflict, *, ours: bool) -> Proposed:
-    """Return the proposal in which the workspace (ours) or the author wins on lines that both have changed.
+    """Return a proposal that resolves a conflict in favour of one side, on the lines that both have changed.
+
+    With `ours`, the workspace's version wins. Otherwise the version of the task's author wins.
 
     If a file can't be merged line by line, that side's whole file wins.
     """
@@ -51,7 +53,9 @@ def _favored(path: str, sides: Sides, *, ours: bool) -> bytes | None:
 
 
 def choose(opened: LoadedConflict, choice: Choice, *, force: bool = False) -> Proposed:
-    """Return the proposal with these contents for the files that clash.
+    """Return a proposal that resolves a conflict with the content from `choice` for each conflicting file.
+
+    With `force`, a content is taken even if it does not parse.
 
     Raises:
         BadInput: a content does not parse, or has markers of a conflict in it; or a file was deleted; or no

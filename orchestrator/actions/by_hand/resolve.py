@@ -33,7 +33,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Resolved:
-    """The result of `resolve`."""
+    """The detector's answer to a person's resolution of a conflict, and where that was published."""
 
     answer: Answer
     published: str
@@ -69,7 +69,7 @@ async def resolve(
 
 
 async def propose(fleet: Fleet, writer: ProposalWriter, conflict: OpenConflict, proposed: Proposed) -> Answer:
-    """Write a person's proposal, and wait for what becomes of it.
+    """Write a person's resolution of a conflict to the topic `proposals`, and wait for the answer to it.
 
     Raises:
         Unavailable: there is no answer in time.
@@ -97,9 +97,11 @@ async def _is_queued(fleet: Fleet, conflict: OpenConflict) -> bool:
 
 
 async def publish_commit(fleet: Fleet, conflict: OpenConflict, answer: Answer) -> str:
-    """Publish the workspace after a conflict without a job is resolved: later changes may wait for that.
+    """Update the result branch after a resolution has landed, if the conflict belongs to no job.
 
-    Return where it is, or why it is not published; empty for a job, which publishes at its end.
+    Later changes may have waited for that resolution. Return a phrase on where the result is, or on why it is
+    not published. The phrase is empty if nothing has landed, or if there is a job, which publishes at its
+    end.
 
     Raises:
         Unavailable: no git worker has answered in time.

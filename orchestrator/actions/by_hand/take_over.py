@@ -84,7 +84,9 @@ class Opened:
 
 
 async def open_job(fleet: Fleet, job: JobState, data: Path, here: Path) -> Opened:
-    """Open what `convoy apply` would merge. `here` is in a clone, for a job on a remote repository.
+    """Check out a job's result, which `convoy apply` would merge, in a git worktree for `convoy open`.
+
+    `data` is the fleet's directory. For a job on a remote repository, the folder `here` must be in a clone.
 
     Raises:
         BadInput: the job has published nothing, or its repository is not on this machine.
@@ -129,7 +131,11 @@ def _describe_edits_left(repository: Path) -> Iterator[str]:
 
 
 async def open_task(fleet: Fleet, state: TaskState, data: Path, here: Path) -> Opened:
-    """Open the draft of a task that is not running, and give its conversation to the user's own program."""
+    """Check out the unfinished edits of a task that is not running in a git worktree, for `convoy open`.
+
+    Also write the agent's conversation to a session file, so that the user can resume it in their own coding
+    agent, such as Claude Code.
+    """
     task = state.task
     worktree = Worktree.of_task(data, state.task)
     stored, draft = await _read_draft(fleet, state)
@@ -154,9 +160,10 @@ async def open_task(fleet: Fleet, state: TaskState, data: Path, here: Path) -> O
 
 
 async def hand_back(fleet: Fleet, state: TaskState, worktree: Worktree) -> None:
-    """Store the files, commit messages and conversation of a worktree as the draft of a stopped task.
+    """Store the user's work in a worktree of `convoy open` as the draft of a stopped task.
 
-    Its next round proposes that draft, and runs the agent only if it finds a fault.
+    The draft gets the worktree's files and commit messages. The task's next round proposes that draft, and
+    runs the agent only if it finds a fault.
 
     Raises:
         BadInput: the edits can't land, or conflict with the agent's.
@@ -215,7 +222,10 @@ async def hand_back(fleet: Fleet, state: TaskState, worktree: Worktree) -> None:
 
 
 async def hand_back_conversation(fleet: Fleet, task: Task, worktree: Worktree) -> bool:
-    """Add the user's conversation in a worktree to that of a stopped task. Return whether there was any."""
+    """Add what the user has discussed with their own coding agent in a worktree to a stopped task's draft.
+
+    Return whether the draft's conversation has changed.
+    """
     stored = await _read_final_draft(fleet, task)
     if stored is None or stored.session is None:
         return False

@@ -20,7 +20,10 @@ from codeconvoy.workers.git.writing.identity import read_user
 async def cast_vote(
     fleet: Fleet, job: JobState, state: TaskState, *, approved: bool, comment: str = ""
 ) -> OpenDecision:
-    """Decide the split vote of an arbiter's or an author's task, and wait until its job has taken that.
+    """Approve or reject, in the user's name, a change on which the reviewers disagree.
+
+    `state` is the task of the change's author or of its arbiter. Wait until the orchestrator accepts the
+    vote.
 
     Raises:
         BadInput: the task waits for no decision, somebody else was faster, or the deadline has passed.
@@ -46,7 +49,7 @@ def _voter_name(repository: str) -> str:
 
 
 async def approve_pilot(fleet: Fleet, job_id: str) -> None:
-    """Let a campaign go on after its pilot, and wait until its job has taken that.
+    """Approve the first tasks of a campaign, so that the rest start. Wait for the orchestrator's answer.
 
     Raises:
         BadInput: the job has no pilot, or has ended.
@@ -56,7 +59,11 @@ async def approve_pilot(fleet: Fleet, job_id: str) -> None:
 
 
 async def accept_plan(fleet: Fleet, job: JobState, question: int, edited: str | None = None) -> None:
-    """Start the plan that a planner has asked about, or its `edited` text. Raises as `send_command` does."""
+    """Approve the plan that a job's planner has proposed, so that its tasks start.
+
+    `question` is the number of the planner's request for approval. `edited` is the plan as YAML, if the user
+    has changed it. Raises as `send_command` does.
+    """
     command = ProceedCommand(job_id=job.job_id, by=user_name(), question=question)
     if edited is not None:
         roles = job.spec.pipeline.generate if job.spec else ()

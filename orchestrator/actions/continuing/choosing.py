@@ -26,7 +26,11 @@ def wish_of(options: JobOptions) -> AgentWish:
 
 
 def read_file_wish(spec: JobSpec, cache: Path) -> AgentWish | None:
-    """Return what a job's convoy.toml names now; None if there is none. An invalid one raises `BadInput`."""
+    """Return the agent, model and effort that convoy.toml now sets for a job that is to be continued.
+
+    Return None if the job has taken none of them from that file, or if there is no such file. Raise
+    `BadInput` if the file is invalid.
+    """
     if spec.given is None or spec.group or not spec.given.from_file:
         return None
     files = None
@@ -45,7 +49,10 @@ def read_file_wish(spec: JobSpec, cache: Path) -> AgentWish | None:
 
 @dataclass(frozen=True, slots=True)
 class Chooser:
-    """Chooses who continues the work of one job."""
+    """Chooses the agent, model and effort with which the tasks of a retry or a follow-up continue.
+
+    `given` has the command's options, and `file` has what convoy.toml sets now.
+    """
 
     spec: JobSpec
     given: AgentWish
@@ -56,7 +63,7 @@ class Chooser:
         return choose_agent(current, self.given, None if is_escalated else self.file, position)
 
     def successor(self) -> JobSpec:
-        """Return the job, which is still to be submitted, with the new choices."""
+        """Return the spec of the retry or follow-up, with the newly chosen agent, model and effort."""
         spec = self.spec
         if spec.goals:  # its convoy.toml has not been read yet
             return with_agent_wish(spec, self.given)

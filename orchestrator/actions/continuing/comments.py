@@ -1,4 +1,4 @@
-"""Gives the comments of a review to their agents, in one message each, and reads the answer to each comment.
+"""Joins the review comments for each agent into one numbered message, and reads the answer to each comment.
 
 Pass a batch's `messages` and `comments` to `plan_follow_up`. A comment is then known by its task and number.
 """
@@ -22,7 +22,10 @@ _CUT = "\n[The rest is left out.]"
 
 
 class CommentBatch:
-    """The comments that are sent together. Those of each task are numbered from 1, or after its `last`."""
+    """Joins review comments into one message for each task's agent.
+
+    A task's comments are numbered from 1. If `last` has a number for that task id, they continue after it.
+    """
 
     def __init__(self, last: Mapping[str, int] | None = None) -> None:
         self.comments: dict[str, tuple[ReviewComment, ...]] = {}
@@ -33,7 +36,11 @@ class CommentBatch:
     def add(
         self, task_id: str, text: str, *, needs_answer: bool = True, record: ReviewComment | None = None
     ) -> int | None:
-        """Return the comment's number: 0 if it needs no answer of its own, None if the message is full."""
+        """Append a comment to the message for a task's agent, and return the comment's number.
+
+        Return 0 if the comment needs no answer of its own. Return None, and add nothing, if the message is
+        full.
+        """
         number = 0
         if needs_answer:
             number = self._last[task_id] + 1
@@ -50,7 +57,7 @@ class CommentBatch:
 
     @property
     def room(self) -> int:
-        """The size of a text that still fits into each message."""
+        """The most bytes that can still be appended to every task's message."""
         return (
             _MAX_BYTES
             - len(_SEPARATOR)
@@ -59,12 +66,15 @@ class CommentBatch:
 
     @property
     def messages(self) -> dict[str, str]:
-        """The message for each task id."""
+        """The text to send to each task's agent, by task id: its comments, and how to format the answers."""
         return {task: text + _ENDING if task in self.comments else text for task, text in self._texts.items()}
 
 
 def answers_of(state: TaskState) -> BatchAnswers:
-    """Return the answers of a follow-up's task. Its report also has those of its earlier rounds."""
+    """Return what a task's agent has answered to review comments: by comment number, and in general.
+
+    The answers come from the agent's last message, and from its report, which also covers earlier rounds.
+    """
     message = read_last_message(state.result.summary if isinstance(state.result, Worked) else "")
     last = split_answers(message.text(Section.ANSWER) or message.text(None, Section.SUMMARY))
     report = state.task.report  # a model role has none

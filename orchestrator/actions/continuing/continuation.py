@@ -8,7 +8,11 @@ from codeconvoy.schemas.job_spec import JobSpec
 
 @dataclass(frozen=True, slots=True)
 class Continuation:
-    """Where work goes on. The client submits the successor, and provides workers."""
+    """The outcome of a retry, a message or an update: the job in which the work goes on.
+
+    That is an existing job, or the new job `successor`. The client submits the successor, and provides
+    workers.
+    """
 
     job: JobState
     """The job that had the work last, as it was before."""
@@ -27,12 +31,12 @@ class Continuation:
 
     @property
     def job_id(self) -> str:
-        """The job to wait for, once a successor is submitted."""
+        """The id of the job in which the work goes on. Submit any `successor` first."""
         return self.taken_by or self.job.job_id
 
     @property
     def next_job(self) -> tuple[JobSpec, str]:
-        """The job that needs workers, and its id; empty if it is still to be submitted."""
+        """The spec and the id of the job that needs workers. The id is empty for an unsubmitted job."""
         assert self.job.spec is not None, "only an accepted job is continued"
         if self.successor is None:
             return self.job.spec, self.job_id
@@ -40,7 +44,7 @@ class Continuation:
 
     @property
     def receipt(self) -> str:
-        """The answer to a user who has sent a message to the task."""
+        """The sentence that confirms to the user that their message to the task's agent is pending."""
         if self.state is not None and self.state.status is TaskStatus.QUEUED:
             return "The message is pending. The goal leaves the queue for it, unless it has just passed."
         return "The message is pending until the agent has read it."

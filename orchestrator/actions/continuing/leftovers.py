@@ -27,7 +27,7 @@ from codeconvoy.schemas.text.excerpts import MAX_REASON_CHARS
 
 @dataclass(frozen=True, slots=True)
 class Leftovers:
-    """Decides what is left to do of an ended job."""
+    """Plans the retry of an ended job: turns its unfinished tasks into the spec of a new job."""
 
     job: JobState
     spec: JobSpec
@@ -43,7 +43,10 @@ class Leftovers:
     """The job's workspace can't take in its ref any more, so its work has to be carried, or was carried."""
 
     def plan(self) -> JobSpec:
-        """Return the new job. If every task is done, that job only checks and publishes."""
+        """Return the spec of the job that retries the ended job's unfinished tasks.
+
+        If every task is done, the new job only runs the check and publishes.
+        """
         job = self.job
         spec = self.spec
         if spec.until:  # its finder lists what is left

@@ -26,7 +26,10 @@ def with_new_limits(continuation: Continuation, limits: JobOptions | None) -> Co
 
 
 def check_new_limits(job: JobState, limits: JobOptions) -> None:
-    """Refuse limits that a retry or a follow-up of this job would not have."""
+    """Raise `BadInput` if options of `convoy retry` or `convoy tell` set limits that could not take effect.
+
+    A job that has not ended keeps its limits, and a group's jobs have the limits of the group's command.
+    """
     if job.spec and job.spec.group:
         refuse_for_group(limits)
     of_job = (option for option in _given(limits) if option.in_retry is not InRetry.CHOSEN)

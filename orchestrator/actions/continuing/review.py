@@ -1,4 +1,4 @@
-"""Sends the comments of a review together, and finds them on the log again, each with its answer.
+"""Sends a user's review comments to the agents, and reads sent comments and their answers from the jobs.
 
 Agents that have finished share one follow-up. An agent whose job still runs gets its comments in that job.
 """
@@ -39,7 +39,7 @@ Review = Mapping[str, Sequence[ReviewComment]]
 
 @dataclass(frozen=True, slots=True)
 class ReviewPlan:
-    """How the comments that are not on the log yet reach their agents."""
+    """How unsent review comments reach their agents: commands for running jobs, and one follow-up job."""
 
     commands: Sequence[TellCommand] = ()
     follow_up: JobSpec | None = None
@@ -49,7 +49,10 @@ class ReviewPlan:
 
 @dataclass(frozen=True, slots=True)
 class SentComment:
-    """A comment on the log, in the job that has answered it, or else in the latest one that has it."""
+    """A review comment that was sent to an agent, with the job and the task that hold it.
+
+    If several jobs hold the comment, this is the job that has answered it, or else the latest one.
+    """
 
     comment: ReviewComment
     goal_id: str
@@ -69,7 +72,7 @@ class SentComment:
 
     @property
     def answer(self) -> str:
-        """The answer to this comment alone."""
+        """The agent's answer to this one comment; empty if it has given none."""
         return answers_of(self.state).by_number.get(self.comment.number, "") if self.state else ""
 
     @property
@@ -79,7 +82,9 @@ class SentComment:
 
 
 async def send_review(fleet: Fleet, review: Review, uploads: Sequence[Upload] = ()) -> Continuation:
-    """Send comments to running agents, and return the follow-up of the others. A repeat sends nothing.
+    """Send a user's review comments to the agents that still run, and plan a follow-up for the finished ones.
+
+    A comment that was sent before is not sent again.
 
     `uploads` has the contents of the comments' attachments.
 
@@ -105,7 +110,10 @@ async def send_review(fleet: Fleet, review: Review, uploads: Sequence[Upload] = 
 
 
 def plan_review(jobs: Sequence[JobState], review: Review, by: str) -> ReviewPlan:
-    """Give each agent one message with all of its comments.
+    """Plan how to send the unsent comments of a review: one message for the agent of each goal.
+
+    The agent of a running job gets a command. The agents of ended jobs share one follow-up. `by` is the
+    sender.
 
     Raises:
         BadInput: an agent can't take its comments.
@@ -143,7 +151,10 @@ def _last_number(state: TaskState) -> int:
 
 
 def sent_comments(jobs: Sequence[JobState], goal_ids: Collection[str]) -> list[SentComment]:
-    """Return the comments on some goals, the oldest first. Those from a forge are answered there."""
+    """Return the review comments that these jobs hold for some goals, the oldest first.
+
+    Comments from a pull request are left out, since they are answered on the forge.
+    """
     found: dict[str, SentComment] = {}
     for job in reversed(latest_first(job for job in jobs if job.refusal is None)):
         for sent in _comments_in(job):

@@ -19,7 +19,10 @@ from codeconvoy.workers.result.identity import redirect_successor
 
 
 async def plan_successor(fleet: Fleet, job: JobState, spec: JobSpec, usd: float | None = None) -> JobSpec:
-    """Give a job that continues an earlier one its branch's present name, and the user's overrides."""
+    """Complete `spec`, a retry, follow-up or update of `job`, with what has changed since that job.
+
+    The spec gets the present name of the branch, the user's local edits of convoy.toml, and the budget `usd`.
+    """
     spec = await redirect_successor(fleet.workspaces(), job, spec)
     spec = await asyncio.to_thread(_with_overrides, job, spec, fleet.cache)
     return spec if usd is None else with_budget(spec, usd)

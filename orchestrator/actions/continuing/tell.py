@@ -88,7 +88,9 @@ async def tell(
 async def tell_planner(
     fleet: Fleet, job: JobState, text: str, usd: float | None = None, attachments: Sequence[Attachment] = ()
 ) -> Continuation:
-    """Plan the retry that takes a message to the planner of a job which takes no more messages itself.
+    """Plan a retry that passes the user's message to the planner of a job that has ended.
+
+    If the job is still ending, plan nothing, and return a continuation with `is_ending`.
 
     Raises:
         BadInput: the text is empty or too long, or no step of the job can continue.
@@ -132,7 +134,9 @@ async def add_rule(
 async def add_rules(
     fleet: Fleet, retry: Continuation, texts: Sequence[str], attachments: Sequence[Attachment] = ()
 ) -> Continuation:
-    """Add rules to a retry: to its new job before that starts, or else to the job that is still open.
+    """Add rules, which are instructions for all agents of a job, to the outcome of `convoy retry`.
+
+    If the retry is a new job, the rules go into its spec. If the old job is still open, they are sent to it.
 
     Raises:
         BadInput: a text is empty, the rules would be too long, or the job has succeeded.

@@ -132,7 +132,11 @@ def _giver_of_settings(on_result: Sequence[JobState]) -> JobState:
 
 
 def plan_update(view: WorkspaceView, on_result: Sequence[JobState], jobs: Sequence[JobState]) -> JobSpec:
-    """Return the update of a workspace, with the settings of its jobs, of which the latest comes first."""
+    """Return the spec of the update job that brings the workspace `view` up to the tip of the user's branch.
+
+    `on_result` has the jobs that have worked in the workspace, the latest first. The update takes its
+    settings from them.
+    """
     job = _giver_of_settings(on_result)
     assert job.spec is not None, "the job has worked on the result"
     # If two users ask at the same moment, the work is still paid for once.

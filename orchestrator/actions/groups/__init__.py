@@ -1,1 +1,1 @@
-"""Plans the next job of a group's target, and records what users want for it."""
+"""Actions on one target, a repository or folder, of a group: plan its next job, drop it, or retry it."""

@@ -1,4 +1,7 @@
-"""Plans a target's next job from its earlier ones. Its admission then gives it the wanted options."""
+"""Plans the next job for one target of a group, from that target's earlier jobs.
+
+The job gets the options of the group's latest command later, when the group admits it.
+"""
 
 from dataclasses import dataclass
 
@@ -38,7 +41,10 @@ async def read_spec(jobs: Jobs, job_id: str) -> JobSpec:
 
 
 async def read_wanted(jobs: Jobs, target: GroupTarget) -> JobSpec:
-    """Return the job that the latest command wants for a target."""
+    """Return the job spec that the group's latest command asks for on one target.
+
+    If no later command has changed it, that is the spec with which the target's work began.
+    """
     holder = await jobs.job(target.holder.job_id) if target.wanted.number else None
     if holder is not None and holder.membership.wanted_spec is not None:
         return holder.membership.wanted_spec
@@ -48,7 +54,7 @@ async def read_wanted(jobs: Jobs, target: GroupTarget) -> JobSpec:
 
 @dataclass(frozen=True)
 class NextJob:
-    """The job after the latest one of a target whose jobs have all ended."""
+    """Plans the next job for a group's target whose jobs have all ended, such as a retry or an update."""
 
     fleet: Fleet
     group: JobGroup
@@ -59,11 +65,17 @@ class NextJob:
         return ids.derived("next in group", self.target.latest.job_id)
 
     def key_of(self, spec: JobSpec) -> str:
-        """Return the key of a planned job. A user who retries the target at that moment gets the same."""
+        """Return the submission key of the planned job `spec`.
+
+        A user who retries the target at that moment gets the same key, so only one job starts.
+        """
         return submission_key(replace(spec, retry=replace(spec.retry, resumes_target=True)), "")
 
     async def plan(self, cause: StartCause) -> JobSpec | None:
-        """Return the job; None if an update finds nothing to do. Raise `BadInput` if there can be none."""
+        """Return the target's next job: a fresh start, a retry, a follow-up or an update, by `cause`.
+
+        Return None if an update finds nothing to do. Raise `BadInput` if there can be no such job.
+        """
         jobs = self.fleet.jobs()
         job = await find_job(jobs, self.target.current.job_id)
         match cause:

@@ -1,4 +1,4 @@
-"""Drops the target of a job, and takes it back."""
+"""Drops one target from its group, as `convoy cancel` does, and resumes it, as `convoy retry` does."""
 
 import asyncio
 import os
@@ -36,7 +36,10 @@ lazy from codeconvoy.orchestrator.actions.project.survey import survey
 
 
 async def drop_target(fleet: Fleet, job: JobState, reason: str) -> str:
-    """Leave the target of a group's job out from now on. Return a note for the user."""
+    """Drop a job's target from its group: cancel its open jobs, and end the upkeep of its pull request.
+
+    The group leaves the target out from now on. Return a note for the user.
+    """
     group, target = await find_job_target(fleet, job)
     await write_fact(fleet, target.latest.job_id, TargetChanged(request=TargetRequest.DROP))
     for member in target.jobs:
@@ -91,7 +94,10 @@ async def retry_target(
 
 
 async def find_ticket_author(fleet: Fleet, job: JobState) -> TaskState | None:
-    """Return the task of a ticket's agent; None if the job is for no ticket, or that has no single agent."""
+    """Return the task of the agent that works on the ticket to which a job belongs.
+
+    Return None if the job belongs to no ticket, or if the ticket does not have exactly one goal.
+    """
     if job.spec is None or not job.spec.ticket:
         return None
     _, target = await find_job_target(fleet, job)

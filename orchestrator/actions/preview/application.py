@@ -41,21 +41,25 @@ class Application:
 
     @property
     def script(self) -> str:
-        """The command, made to find the programs that `prepare` has installed in its folder or at the top."""
+        """The start command as a shell line, with the programs that `prepare` has installed on its PATH.
+
+        Such programs are looked for in the application's folder, and at the top of the repository.
+        """
         top = posixpath.relpath("/", f"/{self.setup.directory}")
         extend_path = add_installed_to_path(f'"$PWD/{top}"', '"$PWD"')
         return f"{extend_path}; {self.command}"
 
 
 class NothingReady(BadInput):
-    """The result has no changes, as between Apply and the end of the next goal."""
+    """There is nothing to preview: the result has no changes, as just after `convoy apply`."""
 
 
 @dataclass(frozen=True, slots=True)
 class StartCommand:
-    """The start command for a folder of the user's working tree. It never comes from a result.
+    """Reads and stores the command that starts a project's application for a preview, such as `npm run dev`.
 
-    One that was typed on the board is kept in the fleet's directory. An uncommitted edit of convoy.toml would
+    The command comes from `start` in the convoy.toml of the user's working tree, never from a result. One
+    that was typed on the board is kept in the fleet's directory. An uncommitted edit of convoy.toml would
     make git refuse each result that changes the file, and a new file would replace the settings of jobs.
     """
 
@@ -64,7 +68,10 @@ class StartCommand:
 
     @classmethod
     def for_result(cls, settings: Settings, changes: JobChanges) -> StartCommand:
-        """Raise `BadInput` if the result is empty, or has no working tree on this machine."""
+        """Return the `StartCommand` of the folder in which the result's latest job was started.
+
+        Raise `BadInput` if the result is empty, or has no working tree on this machine.
+        """
         if changes.workspace is None or changes.latest.spec is None or not changes.own:
             raise NothingReady(
                 "result", "nothing is ready", "Run your branch: convoy shell --start --ref HEAD"
@@ -104,7 +111,7 @@ class StartCommand:
 async def read_application(
     fleet: Fleet, settings: Settings, job_id: str, command: str = "", prepare: str | None = None
 ) -> Application:
-    """Return the present version of the result that a job is part of.
+    """Return what a preview of a job's result runs now: the result's latest commit, and the start command.
 
     `command` replaces the start command, and `prepare` that of the job.
 

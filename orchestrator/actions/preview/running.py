@@ -28,7 +28,7 @@ ReadApplication = Callable[[], Awaitable[Application]]
 
 
 class AppPreview:
-    """An application behind a gateway."""
+    """Runs a result's application in the sandbox, where browsers reach it through a `Gateway`."""
 
     def __init__(
         self,
@@ -71,9 +71,10 @@ class AppPreview:
         return {port: self._gateway.link(port if index else 0) for index, port in enumerate(ports)}
 
     async def follow(self, application: Application, read: ReadApplication, *, outlasts_end: bool) -> int:
-        """Run an application, and then each version that `read` returns. Return the command's exit code.
+        """Run `application`, and restart it whenever `read`, which is polled, returns another version.
 
-        If the preview `outlasts_end`, it waits for the next version instead, until it is cancelled.
+        If the application's command ends, return its exit code. With `outlasts_end`, wait for the next
+        version instead, until this call is cancelled.
 
         Raises:
             ConvoyError: the application can't be started, or the fleet is gone.

@@ -66,7 +66,9 @@ def attach_pictures(
     is_committed: Callable[[Path], bool],
     warn: Callable[[str], None],
 ) -> tuple[Attachment, ...]:
-    """Read the pictures that a text names, and warn of the other named files that its agent will lack.
+    """Return as attachments the pictures whose paths appear in a text that the user has typed.
+
+    Warn of the other files that the text names, if the agent will not have them.
 
     A file needs neither if it is `attached` already, or if the agent finds it in its checkout.
 
@@ -100,14 +102,17 @@ def attach_pictures(
 def attach_to_message(
     typed: TypedText, given: Sequence[Attachable] | None, cache: Path, warn: Callable[[str], None]
 ) -> tuple[Attachment, ...]:
-    """Return all attachments of a text that was typed in the working directory."""
+    """Return the attachments of a user's message: the files of `--attach`, and the pictures that it names.
+
+    Relative paths of `--attach` start from the working directory.
+    """
     here = Path.cwd()
     attached = read_attachments(given, here)
     return (*attached, *attach_pictures(typed, attached, committed_in(find_root(here), "HEAD", cache), warn))
 
 
 def committed_in(repository: Path, ref: str, cache: Path) -> Callable[[Path], bool]:
-    """Return a test of whether a ref has a file of the repository's working tree."""
+    """Return a function that takes a path in the working tree, and returns whether `ref` has that file."""
 
     def is_committed(path: Path) -> bool:
         root = repository.resolve()

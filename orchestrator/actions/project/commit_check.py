@@ -1,4 +1,4 @@
-"""Runs a job's check on a commit that no workspace has, in the sandbox of this machine."""
+"""Runs a job's check on any commit of a repository, in the sandbox of this machine, without a fleet."""
 
 import asyncio
 from dataclasses import replace

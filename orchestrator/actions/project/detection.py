@@ -33,7 +33,10 @@ _NAMES_SHOWN = 20
 
 
 def files_of(tree: SnapshotTree) -> ProjectFiles:
-    """Return the files of a tree, for commands that may use only the programs of this machine."""
+    """Return a tree's files as the input for detecting a project's commands.
+
+    Detection then counts a program as installed only if it is on this machine's PATH.
+    """
     return replace(tree.project_files, is_installed=lambda name: bool(shutil.which(name)))
 
 
@@ -46,7 +49,11 @@ def detect_defaults(files: ProjectFiles, directory: str, warn: Warn) -> JobDefau
 
 
 def request_setup(files: ProjectFiles, directory: str) -> SetupRequest:
-    """Return what detection finds in a folder, for an agent that takes over if that falls short."""
+    """Detect a folder's `prepare`, check and services, as the request for a job that sets the project up.
+
+    The request also has the reason why detection is not enough, if it is not. An agent then finds the
+    settings.
+    """
     try:
         detected = ProjectSettings.of(detect_defaults(files, directory, lambda _: None))
     except BadInput as error:
@@ -56,7 +63,10 @@ def request_setup(files: ProjectFiles, directory: str) -> SetupRequest:
 
 
 def detection_gap(layout: Layout, files: ProjectFiles, directory: str, services: Services) -> str:
-    """Return why the detected commands can't be the project's whole suite; empty if they may be."""
+    """Return why the detected check may miss some of the project's tests; empty if no reason is known.
+
+    An example is a CI file that starts MySQL, if no such service was detected.
+    """
     if unknown := layout.left_out.get(UNKNOWN_COMMANDS):
         return f"no commands are known for {first_names(unknown, _NAMES_SHOWN)}"
     if not any(project.kind.check for project in layout.projects):
@@ -67,7 +77,7 @@ def detection_gap(layout: Layout, files: ProjectFiles, directory: str, services:
 
 
 def report_gaps(layout: Layout, warn: Warn) -> None:
-    """Name what the detected commands don't test."""
+    """Warn the user of the parts of the project that the detected check does not test."""
     for project in layout.projects:
         if project.kind.caveat:
             warn(f"Note: {project.kind.caveat}")

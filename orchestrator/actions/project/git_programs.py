@@ -1,4 +1,4 @@
-"""Keeps the programs of git's settings out of working trees that have agents' files.
+"""Keeps git's filters and merge drivers from starting in a working tree that has files written by agents.
 
 A filter or merge driver may load any file of the tree in which it starts. So wherever git works, they start
 in a folder without such files. Their commands are wrapped, and never interpreted.
@@ -35,7 +35,10 @@ itself, which is put back even after an interrupt, since the merge is only a tri
 def started_in(
     folder: Path, settings: Mapping[str, str], *, is_git_directory: bool = False
 ) -> dict[str, str]:
-    """Return the filters and merge drivers of these settings, changed to start in a repository's folder."""
+    """Return overrides of git's `settings` that make each filter and merge driver `cd` to `folder` first.
+
+    With `is_git_directory`, `folder` is the repository's git directory, and GIT_DIR is set to it.
+    """
     enter = (
         f"cd {shlex.quote(str(folder.absolute()))} || exit 129; unset GIT_DIR GIT_WORK_TREE GIT_INDEX_FILE"
     )

@@ -26,7 +26,11 @@ _WORD = re.compile(r"[^\s'\";|&<>()=!`]+")
 
 
 def runnable_files(paths: Collection[str], config: Sequence[ConfigEntry]) -> list[str]:
-    """Return the paths that are such settings, git's hooks, or a word of a command in git's configuration."""
+    """Return those of `paths` that git, a coding agent or an editor might run without being asked.
+
+    These are settings such as `.vscode` and `.husky`, files below `core.hooksPath`, and files that a command
+    in git's `config` names, such as the script of a filter.
+    """
     commands = (entry.value for entry in config if _PROGRAMS.fullmatch(entry.key))
     hooks = {_folded(entry.value) for entry in config if entry.key == "core.hookspath"}
     named = hooks | {_folded(word) for command in commands for word in _WORD.findall(command)}

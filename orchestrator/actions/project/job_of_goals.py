@@ -28,7 +28,7 @@ Warn = Callable[[str], None]
 
 @dataclass(frozen=True, slots=True)
 class StartingPoint:
-    """The fields of a job that follow from where the user is."""
+    """Where a new job starts: the repository, the ref, and the user's folder within the repository."""
 
     repository: str
     ref: str
@@ -41,14 +41,19 @@ class StartingPoint:
 
 
 def read_project(here: Path, cache: Path, warn: Warn) -> tuple[Path | None, StartingPoint, JobDefaults]:
-    """Return the nearest convoy.toml of a folder, where a job there starts, and that job's defaults."""
+    """Return the nearest convoy.toml, the starting point and the defaults for a new job in `here`.
+
+    The path of convoy.toml is None if there is no such file.
+    """
     start = find_start(here, cache, "HEAD", warn, include_uncommitted=False)
     file, defaults = find_defaults(here, find_root(here))
     return file, start, defaults.moved(file.parent if file else here, start.path)
 
 
 def find_start(here: Path, cache: Path, ref: str, warn: Warn, *, include_uncommitted: bool) -> StartingPoint:
-    """Return the repository around a folder, and warn of what a job there will not see.
+    """Return the repository, ref and folder from which a job starts if the user runs it in `here`.
+
+    Warn of uncommitted changes, unless `include_uncommitted` adds them to the job.
 
     Raises:
         BadInput: there is no repository with a commit, or the changes can't be included.
@@ -71,7 +76,10 @@ def choose_ref(
     job_file: Path | None = None,
     remedy: str = "",
 ) -> str:
-    """Return a commit with the uncommitted changes on a ref, or else warn of them and return the ref.
+    """Return the ref from which a job starts, and deal with the uncommitted changes in its working tree.
+
+    With `include_uncommitted`, commit them on top of `ref` without moving a branch, and return that commit's
+    id. Otherwise warn that the job will not see them, and return `ref`.
 
     Raises:
         BadInput: the changes can't be included.
@@ -138,9 +146,10 @@ def job_of_goals(
     plan: bool = False,
     until: str | None = None,
 ) -> JobSpec:
-    """Return the request to give each goal an agent or, with `plan`, to have the first agent split the goal.
+    """Return the spec of a job in which each goal gets an agent.
 
-    With `until`, it is a campaign with that finder.
+    With `plan`, an agent first splits the goal into tasks. With `until`, the job is a campaign, and `until`
+    is the command that lists its problems.
 
     Raises:
         BadInput: there is no goal, or the goals don't fit.
@@ -167,7 +176,10 @@ def job_of_goals(
 
 
 def with_defaults(spec: JobSpec, chosen: JobDefaults) -> JobSpec:
-    """Complete a job of goals on this machine, since its settings may be in no convoy.toml."""
+    """Write the agents, model, check and limits of `chosen` into a job's spec.
+
+    The git worker could not read them itself, since they may be in no convoy.toml.
+    """
     if not chosen.agents:
         raise BadInput("agent", "no agent is named", "Name one, or run `convoy init`")
     spec = replace(spec, models=models_of(chosen.agents, chosen.model))
@@ -185,7 +197,11 @@ def models_of(agents: Sequence[str], model: str) -> dict[str, str]:
 
 
 def check_campaign(goals: Sequence[str], until: str, other_source: str = "") -> None:
-    """Refuse what does not fit a campaign. `other_source` is a given option that makes tasks, too."""
+    """Raise `BadInput` unless `--until` has a command, exactly one goal, and no competing option.
+
+    `other_source` is the name of a given option that also makes tasks, such as `--plan`; empty if there is
+    none.
+    """
     if not until:
         raise BadInput("--until", "it is empty", "Give a command that lists problems, such as `ruff check`")
     if other_source:

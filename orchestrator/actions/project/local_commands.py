@@ -15,7 +15,7 @@ def local_tree(settings: Settings, repository: str, ref: str) -> SnapshotTree:
 
 
 def check_setup_of(job: JobSpec | JobDefaults, directory: str) -> CheckSetup:
-    """Return how a job, or every job of a project, is prepared and checked in a directory."""
+    """Return the `prepare`, check and services of a job or of convoy.toml, to run in `directory`."""
     return CheckSetup(
         check=job.check,
         prepare=job.prepare,
@@ -27,5 +27,8 @@ def check_setup_of(job: JobSpec | JobDefaults, directory: str) -> CheckSetup:
 
 
 def local_commands(settings: Settings, setup: CheckSetup, log: CommandLog) -> SnapshotCommands:
-    """Return the runner of commands. It shares the results of `prepare` with the workers of this machine."""
+    """Return the object that runs a project's `prepare` and check in a sandbox, without a fleet.
+
+    It shares the cached results of `prepare` with the workers of this machine.
+    """
     return SnapshotCommands(preparations_of(settings.for_workers()), setup, log)

@@ -102,7 +102,7 @@ def _overlapping(paths: Collection[str], others: Collection[str]) -> list[str]:
 
 
 class MergeTarget:
-    """A working tree with its `HEAD`. If git fails, the methods raise `BadInput`."""
+    """The user's working tree that `convoy apply` merges into. If git fails, methods raise `BadInput`."""
 
     def __init__(self, root: Path, cache: Path) -> None:
         source = open_source(str(root), "HEAD", cache)
@@ -134,7 +134,11 @@ class MergeTarget:
 
     @contextmanager
     def writing_once(self) -> Iterator[None]:
-        """Write a block's merges at its end, or none if it fails, so that none runs an agent's file."""
+        """Put off writing the merges of the `with` block to the working tree until the block ends.
+
+        If the block fails, nothing is written. So no merge can run a file that an earlier one has brought
+        from an agent.
+        """
         merges: list[TrialMerge] = []
         self._unwritten = merges
         try:
@@ -151,9 +155,10 @@ class MergeTarget:
         self._git("fetch", *FETCH, "--", repository, commit)
 
     def work_out(self, commit: str, base: str | None) -> TrialMerge:
-        """Return what merging a commit would give, unless it would touch uncommitted work.
+        """Try the merge of `commit` into `HEAD` in a temporary working tree, and return the outcome.
 
-        `base` is the merge base, if it is not the one that git would find.
+        Raise `BadInput` if the merge would overwrite uncommitted work. `base` is the merge base, if it is not
+        the one that git would find.
         """
         ours = self._child_of(base, self.head) if base else self.head
         theirs = self._child_of(base, commit) if base else commit
@@ -174,7 +179,7 @@ class MergeTarget:
         return merge
 
     def allows_merge(self, merge: TrialMerge) -> bool:
-        """Return False if it needs a merge commit, and the user's settings allow only fast-forwards."""
+        """Return False if `merge` needs a merge commit, and git's settings allow only fast-forwards."""
         return self._is_fast_forward(merge) or self._fast_forward_setting() != "only"
 
     def merge(self, merge: TrialMerge, message: str) -> list[str]:
@@ -190,7 +195,10 @@ class MergeTarget:
         return merge.conflicts
 
     def squash(self, merge: TrialMerge, message: str, commits: Sequence[pygit2.Commit] = ()) -> list[str]:
-        """Do what `merge` does, as one commit with a single parent that stands for `commits`."""
+        """Write a trial merge to the branch as one commit with a single parent, like `git merge --squash`.
+
+        `commits` are the commits that it replaces. Return the files that conflict.
+        """
         if merge.conflicts:
             self._leave_conflicts(merge, {"SQUASH_MSG": message.encode()})
             for entry in reflog_messages(commits):
@@ -200,7 +208,10 @@ class MergeTarget:
         return merge.conflicts
 
     def rebase(self, merge: TrialMerge, groups: Sequence[Sequence[pygit2.Commit]], message: str) -> bool:
-        """Merge one copy of each group of commits, if they lead to the same tree. Return whether they do."""
+        """Copy each group of commits onto `HEAD` as one commit, and merge these copies into the branch.
+
+        Return False, and change nothing, unless the copies end in the same files as the trial `merge`.
+        """
         trees = find_steps(self.repo, list(chain(*groups)), self.head, merge.tree) if merge.tree else None
         if trees is None:
             return False
@@ -213,7 +224,10 @@ class MergeTarget:
         return True
 
     def may_replace(self, commits: Sequence[pygit2.Commit]) -> bool:
-        """Return whether only result branches have these commits, and copies would lose no signature."""
+        """Return whether `commits` may be rewritten, as by a rebase, when they are applied.
+
+        They may if only `convoy/*` branches contain them, and if their copies would lose no signature.
+        """
         ids = {str(commit.id) for commit in commits}
         unshared = self._git("rev-list", *ids, "--not", "--exclude=convoy/*", "--branches", "--remotes", "--")
         is_signed = any(commit.gpg_signature[0] for commit in commits)

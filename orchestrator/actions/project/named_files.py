@@ -24,7 +24,7 @@ _BEFORE_AM_OR_PM = re.compile(r"(?<=\d) (?=[AP]M\b)", re.IGNORECASE)
 
 @dataclass(frozen=True, slots=True)
 class NamedFile:
-    """A path in a text."""
+    """A file path that a user's text mentions: as it is spelled there, and the file that it means."""
 
     spelling: str
     path: Path | None

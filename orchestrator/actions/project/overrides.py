@@ -1,4 +1,7 @@
-"""Gives a job the edits of convoy.toml that only this machine has. The git worker reads the rest."""
+"""Adds the user's uncommitted or unpushed edits of convoy.toml to a job's spec.
+
+The git worker reads the committed file itself.
+"""
 
 from pathlib import Path
 
@@ -17,7 +20,9 @@ from codeconvoy.workers.result.identity import RepositoryIdentity
 
 
 def with_uncommitted_settings(spec: JobSpec, cache: Path, root: Path | None = None) -> JobSpec:
-    """Return a job with the edits in the working tree `root`, by default the one that has the job's ref.
+    """Return a job's spec with the uncommitted edits of convoy.toml in the working tree `root`.
+
+    By default, that is the working tree in which the job's ref is checked out.
 
     Raises:
         BadInput: the repository lacks that ref.
@@ -37,7 +42,7 @@ def with_uncommitted_settings(spec: JobSpec, cache: Path, root: Path | None = No
 
 
 def with_unpushed_settings(spec: JobSpec, cache: Path) -> JobSpec:
-    """Return a job on a clone's remote with the edits of the clone since its last pushed commit."""
+    """Add to a job on a remote repository the edits of convoy.toml that the user's clone has not pushed."""
     results = RemoteResults.of(spec.repository, cache)
     if results is None or spec.given is None or spec.group:
         return spec
@@ -52,7 +57,11 @@ def with_unpushed_settings(spec: JobSpec, cache: Path) -> JobSpec:
 
 
 def with_corrections(source: Source, job: JobState, spec: JobSpec) -> JobSpec:
-    """Let a command that the user has changed in convoy.toml since a job began replace that job's option."""
+    """Let a `prepare` or `check` that the user has since corrected in convoy.toml apply to a job's retry.
+
+    Suppose that `job` was started with `--check`, and the user has then changed `check` in convoy.toml. The
+    returned `spec` no longer overrides `check`, so the file's new value is used.
+    """
     if not (spec.given and job.spec and job.spec.given and job.imported):
         return spec
     old = SettingsFiles.at(source.repo, job.imported.commit).with_edits(job.spec.given.uncommitted)

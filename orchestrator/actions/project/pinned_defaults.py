@@ -1,4 +1,4 @@
-"""Holds on to a project's convoy.toml, for a caller that can edit the file but may not change the limits."""
+"""Detects changes of convoy.toml, so that a coding agent that starts jobs can't raise its own limits."""
 
 from contextlib import suppress
 from pathlib import Path
@@ -9,7 +9,10 @@ from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults,
 
 
 class PinnedDefaults:
-    """The convoy.toml that a folder has at the start. One that appears later may be the caller's own."""
+    """Remembers a folder's convoy.toml as it is when this object is made, and refuses any later version.
+
+    A file that appears later is refused too, since the calling agent may have written it.
+    """
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -18,7 +21,7 @@ class PinnedDefaults:
             self._first = self._find()
 
     def read(self) -> tuple[Path, JobDefaults]:
-        """Return the file and its defaults.
+        """Return the path of convoy.toml and its settings, if they are still as when this object was made.
 
         Raises:
             BadInput: there is none, it is invalid, or it has changed.

@@ -37,7 +37,10 @@ def _send(packets: Iterable[bytes]) -> None:
 
 
 def stored_file(stored: Path, path: str) -> Path:
-    """Return the file with a path's blob. The folder is flat, since a merge may turn a file into a folder."""
+    """Return the file in the folder `stored` that holds the unfiltered content of the repository's `path`.
+
+    Its name is a hash of the path. The folder is flat, since a merge may turn a file into a folder.
+    """
     return stored / hashlib.sha256(os.fsencode(path)).hexdigest()
 
 

@@ -21,12 +21,18 @@ def naming_output(reason: str, path: str, separator: str = " ") -> str:
 
 
 def without_output_name(reason: str) -> str:
-    """Return a reason for a record, which other machines read, and which outlasts the file."""
+    """Remove the "(whole output: PATH)" from the end of an error's reason, before it is written to Kafka.
+
+    Other machines read the record, and it outlasts that file.
+    """
     return reason.partition(_LABEL)[0].rstrip()
 
 
 def save_output(cache: Path, output: str) -> str:
-    """Write an output without secrets and control characters. Return its path; empty if that fails."""
+    """Save a failed check's output in the cache's folder `failures`, without secrets and control characters.
+
+    Return the file's path; empty if it can't be written. Only the latest `KEPT_FILES` files are kept.
+    """
     lines = find_redactor(os.environ)(without_colours(output)).splitlines()
     content = "".join(f"{plain(line)}\n" for line in lines).encode(errors="replace")
     folder = cache / "failures"

@@ -52,7 +52,7 @@ def replacing(paths: Iterable[str], entries: Iterable[str]) -> bytes:
 
 
 class ScratchTree:
-    """A working tree that has only the files that are needed. The methods raise `GitFailed`."""
+    """A temporary sparse working tree in which git tries a merge. The methods raise `GitFailed`."""
 
     def __init__(self, directory: Path, root: Path, settings: Mapping[str, str]) -> None:
         self.directory = directory
@@ -68,7 +68,10 @@ class ScratchTree:
     def create(
         cls, root: Path, common: Path, head: str, settings: Mapping[str, str]
     ) -> Iterator[ScratchTree]:
-        """Make one in the git directory `common`, so that no decrypted file leaves the repository."""
+        """Create a temporary working tree at the commit `head`, and delete it after the `with` block.
+
+        It is inside the git directory `common`, so that no file that a filter decrypts leaves the repository.
+        """
         with TemporaryDirectory(prefix="convoy-merge-", dir=common.absolute()) as name:
             scratch = cls(Path(name), root, settings)
             scratch.files.mkdir()
@@ -79,7 +82,7 @@ class ScratchTree:
             yield scratch
 
     def copy_attributes(self, paths: Collection[str], tracked: Collection[str]) -> None:
-        """Copy the user's untracked files of attributes that apply to these paths."""
+        """Copy the user's untracked `.gitattributes` files that apply to `paths` into the temporary tree."""
         names = {str(folder / ATTRIBUTES) for path in paths for folder in PurePosixPath(path).parents}
         for name in names.difference(paths, tracked):
             if (self._root / name).is_file():
@@ -113,7 +116,11 @@ class ScratchTree:
         return MergeState(tree, unmerged, marked, body, self._read("MERGE_RR"), failure)
 
     def check_out(self, git_directory: Path, head: str, tree: str) -> None:
-        """Write and convert the files that git would write in the user's tree, by a copy of its index."""
+        """Write the files that change from `head` to `tree` into the temporary tree, through git's filters.
+
+        A copy of the user's index is used, so these are the files that git would write in the user's working
+        tree.
+        """
         shutil.copyfile(git_directory / "index", self.directory / "index")
         self._git("read-tree", "-m", "-u", head, tree, git_directory=git_directory)
 

@@ -118,7 +118,10 @@ def find_service_image(files: ProjectFiles, preset: str) -> str:
 
 
 def lacks_mysql(files: ProjectFiles, directory: str, services: Services) -> bool:
-    """Return whether a CI file that names the folder starts MySQL or MariaDB, and no service does."""
+    """Return whether the project's CI starts MySQL or MariaDB, while `services` has neither.
+
+    Only the CI files count that are in `directory`, or that mention it.
+    """
     if any(_MYSQL & {name, service.preset} for name, service in services.items()):
         return False
     paths = (path for path in files.paths if _CI.fullmatch(path.removeprefix(f"{directory}/")))

@@ -40,7 +40,10 @@ def start_folder(source: Source, folder: PurePath) -> str:
 def untracked_in_the_way(
     root: Path, paths: Collection[str], tracked: Collection[str], run_git: Callable[..., str]
 ) -> Iterator[str]:
-    """Yield the untracked and ignored files at these paths, below them, or in place of their folders."""
+    """Yield the untracked and ignored files that git would overwrite if it wrote `paths`.
+
+    Such a file is at one of the paths, below one, or in the place of one of their parent folders.
+    """
     for path in (PurePath(name) for name in paths if name not in tracked):
         for name in map(str, (*reversed(path.parents[:-1]), path)):
             full = root / name
@@ -60,7 +63,10 @@ def _filter_overrides(config: Sequence[ConfigEntry]) -> dict[str, str]:
 
 
 class WorkingTree:
-    """A working tree with at least one commit. If git fails, the methods raise `BadInput`."""
+    """Lists and commits the uncommitted changes of a git working tree that has at least one commit.
+
+    If git fails, the methods raise `BadInput`.
+    """
 
     def __init__(
         self, root: Path, subject: str = "--include-uncommitted", *, is_opened: bool = False
@@ -86,7 +92,10 @@ class WorkingTree:
         return (self._root / ".git").is_file() and bool(self.git("for-each-ref", ref))
 
     def fetch_missing(self, commit: str, *, is_sparse: bool) -> None:
-        """Fetch what a partial clone lacks to check out a commit: all of it, or as sparsely as here."""
+        """In a partial clone, fetch the blobs that a checkout of `commit` needs.
+
+        With `is_sparse`, fetch only the files that differ from HEAD.
+        """
         if is_partial_clone(self._settings):
             self.git(*fetching_diff("HEAD" if is_sparse else EMPTY_TREE, commit))
 

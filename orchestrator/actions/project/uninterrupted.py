@@ -12,7 +12,7 @@ _STOPPING = [number for number in signal.Signals if number.name in ("SIGINT", "S
 
 @contextmanager
 def uninterrupted() -> Iterator[None]:
-    """Put stop signals off until the end of a short block that must not be left half done."""
+    """Delay SIGINT, SIGTERM and SIGHUP until the end of a short block that must not be left half done."""
     if threading.current_thread() is not threading.main_thread():  # no handler runs in another thread
         yield
         return

@@ -32,10 +32,10 @@ _FILES = "The files of a worktree"
 
 @dataclass(frozen=True, slots=True)
 class WorktreeVersion:
-    """What a worktree is opened with, as commits of its repository."""
+    """The commits that `convoy open` checks out in a worktree."""
 
     trusted: str
-    """The latest commit of people."""
+    """The latest commit that people made. Hooks and settings that agents have changed are taken from it."""
     head: str
     files: str
     """`head` with the edits of a draft."""
@@ -43,7 +43,7 @@ class WorktreeVersion:
 
 @dataclass(frozen=True, slots=True)
 class Worktree:
-    """The worktree of a result or a task. If git fails, the methods raise `BadInput`."""
+    """The worktree of `convoy open` for a result or a task. If git fails, methods raise `BadInput`."""
 
     path: Path
 
@@ -53,7 +53,7 @@ class Worktree:
 
     @classmethod
     def of_task(cls, data: Path, task: Task) -> Worktree:
-        """Return the worktree that a task shares with those that it continues."""
+        """Return the worktree of `convoy open` for a task. Its retries and follow-ups share it."""
         return cls(find_worktrees(data) / (task.task_id, *task.continues)[-1][:SHORT_ID])
 
     @classmethod
@@ -72,7 +72,7 @@ class Worktree:
 
     @property
     def is_of_one_job(self) -> bool:
-        """Whether it is named after the id of a job or a task, and not after a branch."""
+        """Whether the worktree's folder is named after the id of a job or a task, and not after a branch."""
         return re.fullmatch(f"[0-9a-f]{{{SHORT_ID}}}", self.path.name) is not None
 
     @property
@@ -80,7 +80,7 @@ class Worktree:
         return f"{OPENED_REFS}/{self.path.name}"
 
     def is_detached(self) -> bool:
-        """Return whether `convoy open` has made it, and the user has not switched to a branch there."""
+        """Return whether `convoy open` has made this worktree, and its HEAD is still detached."""
         if self.path.parent.name != WORKTREES or not self.exists:
             return False
         repo = self._repository()
@@ -151,20 +151,27 @@ class Worktree:
         return list(changed_files(repo, self._saved_commit(repo), self.commit()))
 
     def has_unsaved_work(self) -> bool:
-        """Return whether it has edits or commits that no branch has, and that were not handed back."""
+        """Return whether the worktree has edits or commits that are on no branch and in no task's draft."""
         tree = self._tree()
         if not self.edited_files():
             return self._has_commits_without_ref()
         return bool(tree.changes() or tree.git("rev-list", "-1", "HEAD", "--not", "--branches", "--remotes"))
 
     def own_commits(self, branch: str, result: str) -> list[str]:
-        """Return the user's commits here, oldest first, that neither of these commits has, even as copies."""
+        """Return the ids of the commits that the user has made in this worktree, oldest first.
+
+        Commits are left out if `result` contains them, or if `branch` contains them or cherry-picked copies
+        of them.
+        """
         hidden = ("--not", self._saved_commit(self._repository()), result)
         options = ("--reverse", "--no-merges", "--cherry-pick", "--right-only")
         return self._tree().git("rev-list", *options, f"{branch}...HEAD", *hidden).split()
 
     def new_messages(self, branch: str = "") -> list[str]:
-        """Return the messages of the user's commits since it was saved, except those of a branch."""
+        """Return the messages of the commits that the user has made here since the last open or hand-back.
+
+        Commits that `branch` contains are left out.
+        """
         hidden = (self._saved_commit(self._repository()), *filter(None, [branch]))
         options = ("-z", "--reverse", "--no-merges", "--first-parent", "--ignore-missing", "--format=%B")
         log = self._tree().git("log", "--no-show-signature", *options, "HEAD", "--not", *hidden, "--")
@@ -179,7 +186,9 @@ class Worktree:
         return self._tree().git("ls-files", *options).split("\0")[:-1]
 
     def merge_edits(self, edited: str, version: WorktreeVersion) -> str:
-        """Return a commit of a version's files, with the user's edits up to the commit `edited`.
+        """Merge the user's edits in this worktree into the agent's latest files, and return the commit.
+
+        `edited` is a commit with the worktree's files, and `version.files` is a commit with the agent's.
 
         Raises:
             BadInput: they conflict with what an agent has done since the worktree was opened.

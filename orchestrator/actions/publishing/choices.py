@@ -1,4 +1,7 @@
-"""Records on the log which changes the user drops, restores or wants first, before any work."""
+"""Records in Kafka that the user drops a goal, restores it, or wants it first in the result.
+
+The choice is recorded before any work to carry it out begins.
+"""
 
 from collections.abc import Iterable
 
@@ -15,7 +18,7 @@ from codeconvoy.workers.runtime.projection.protocol import Change
 
 
 class GoalNeeded(BadInput):
-    """Other work conflicts or fails the check without a pending goal."""
+    """`convoy undo GOAL` is refused: without that goal, other work conflicts or fails the check."""
 
     def __init__(self, cause: str, goal_id: str) -> None:
         self.cause = cause
@@ -33,7 +36,9 @@ async def record_choice(fleet: Fleet, workspace: str, choice: GoalChoice, change
 
 
 async def take_back_drop(fleet: Fleet, job: JobState, state: TaskState) -> bool:
-    """Make a dropped goal pending again. Return False if it was not dropped, or has no changes.
+    """Restore a goal that the user has dropped, so that `convoy apply` brings it again.
+
+    Return False if the goal was not dropped, or has no changes.
 
     If its changes were reverted already, the result then needs an update.
 
@@ -55,7 +60,7 @@ async def take_back_drop(fleet: Fleet, job: JobState, state: TaskState) -> bool:
 
 
 async def put_first(fleet: Fleet, job: JobState, state: TaskState) -> None:
-    """Let the next update carry a goal before the others.
+    """Record that the next update is to put a goal's commits before those of the result's other goals.
 
     Raises:
         BadInput: its branch only grows, so that an update would give the goal no commit of its own.

@@ -1,4 +1,7 @@
-"""Sends tasks that belong to no job, and waits for their rounds. No orchestrator does that for them."""
+"""Lets a command send a task that belongs to no job, such as a revert, to a worker, and wait for the answer.
+
+The orchestrator does this only for the tasks of jobs.
+"""
 
 import logging
 import uuid
@@ -25,7 +28,7 @@ logger = logging.getLogger(__name__)
 
 
 async def send_task(fleet: Fleet, task: Task) -> str:
-    """Put a task on its queue, and return the name of that."""
+    """Write a task to the Kafka topic of its role and pool, and return the name of that queue."""
     pool = await workspace_pool(fleet, task.workspace)
     record = outgoing_task(fleet.codec, fleet.topics, task, pool=pool)
     if pool:  # it may have had neither a worker nor a job yet
@@ -42,10 +45,11 @@ async def has_gate(fleet: Fleet, workspace: str) -> bool:
 async def wait_for_answer(
     fleet: Fleet, workspace: str, task_id: str, round_: int, seconds: float, *, is_check: bool = False
 ) -> Answer | None:
-    """Wait for the answer to a round, and have the gate check its proposal if that is queued.
+    """Wait until a round of a task without a job is answered, for example as landed or as refused.
 
-    Return None if there is no answer within `seconds`. The time in which the gate works does not count,
-    if the proposal is queued or the round `is_check`.
+    If the round's proposal is queued at the gate, also send the task that runs the gate's check. Return None
+    if there is no answer within `seconds`. The time in which the gate works does not count, if the proposal
+    is queued or the round `is_check`.
 
     Raises:
         Unavailable: the proposal is queued, and the gate does not work.
@@ -102,7 +106,10 @@ async def run_task(
     goal: str = "",
     quiet_seconds: int = 0,
 ) -> tuple[str, Answer]:
-    """Send a task, and return its id and its answer. `seconds` is the deadline of one that takes long."""
+    """Send `work` to a worker as a task without a job, wait, and return the task's id and the answer.
+
+    `seconds` is the deadline of a task that takes long. Raise `Unavailable` if no answer comes in time.
+    """
     task_id = ids.derived("by-hand", workspace, type(work).__name__, uuid.uuid4().hex)
     task = Task(
         task_id=task_id,

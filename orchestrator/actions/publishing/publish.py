@@ -86,7 +86,9 @@ async def publish(
     skips_ref: bool = False,
     group: str = "",
 ) -> PublishOutcome:
-    """Publish a workspace, at least up to `change`.
+    """Have the git worker write a workspace's changes, at least up to number `change`, to its result branch.
+
+    With `pull_request`, the branch is also pushed, and gets a pull request.
 
     Raises:
         Unavailable: no git worker has answered in time.

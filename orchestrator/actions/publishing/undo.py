@@ -1,4 +1,4 @@
-"""Takes back a job or a goal: a task for the git worker, which belongs to no job, and a publication.
+"""`convoy undo`: has the git worker revert the changes of a job or a goal, and publishes the result branch.
 
 1. The drop is recorded first. From then on `convoy apply` does not bring the work, even if this process dies.
 2. The git worker replays the other changes without it, and the gate checks the files once.
@@ -74,7 +74,7 @@ async def undo(
     *,
     keeps_drop: bool = False,
 ) -> Undone:
-    """Take a job's changes of these files back, of all files if none are named.
+    """Revert a job's changes on its result branch: those of the files in `paths`, or all if that is empty.
 
     With a task's `state`, only those of its goal, and the rest of the job may still be running. A goal that
     has stopped is also dropped, unless files are named.

@@ -19,7 +19,7 @@ _MEETINGS_CHARS = 1_000
 
 
 class WriterOpinions(NamedTuple):
-    """What the people with write access think of a pull request."""
+    """The approvals, `/convoy merge` comments and rejections of a pull request by users with write access."""
 
     acceptances: tuple[PullAcceptance, ...] = ()
     rejecters: tuple[str, ...] = ()
@@ -29,7 +29,9 @@ class WriterOpinions(NamedTuple):
 
 
 async def read_opinions(forge: Forge, reviews: Reviews, feedback: OpenFeedback) -> WriterOpinions:
-    """Keep the writers' approvals, commands and rejections. `--trust` lets a user start work, not merge it.
+    """Return the approvals, `/convoy merge` comments and rejections that come from users with write access.
+
+    `--trust` does not count here: it lets a user start work, not merge it.
 
     Raises:
         BadInput, Unavailable: as the forge's calls.
@@ -55,9 +57,10 @@ async def read_opinions(forge: Forge, reviews: Reviews, feedback: OpenFeedback) 
 
 
 def word_request(situation: PullSituation, request: AskAgain, diff: str | None, meetings: str) -> str:
-    """Return the comment that asks for another acceptance.
+    """Return the comment that asks people to approve a pull request again, as after its code has changed.
 
-    `diff` has the edits since the last one, and `meetings` names the functions that the base has changed too.
+    `diff` has the edits since their last acceptance. `meetings` names the functions that both the pull
+    request and its base have changed.
     """
     people = " ".join(f"@{login}" for login in request.logins)
     base = inline(situation.base_name, _NAME_CHARS)

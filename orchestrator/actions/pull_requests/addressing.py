@@ -43,10 +43,10 @@ class ParsedCommand(NamedTuple):
 
 
 def mention_name(login: str, people: Collection[str]) -> str:
-    """Return the name that addresses the fleet; empty if its account may also be a person's.
+    """Return the name whose @mention counts like `/convoy`: the fleet's `login`, if that looks like a bot's.
 
-    No forge tells a machine's ordinary account from a person's, so the name decides. `people` are the logins
-    that have written a comment by hand.
+    Return an empty text if the account may also be a person's. No forge marks a machine's ordinary account,
+    so its name decides, as in `ci-bot`. `people` are the logins that have written a comment by hand.
     """
     if login in people or not _MACHINE_NAME.search(login):
         return ""
@@ -54,7 +54,9 @@ def mention_name(login: str, people: Collection[str]) -> str:
 
 
 def parse_command(comment: ForgeComment, name: str, *, is_old: bool = False) -> ParsedCommand | None:
-    """Return a comment's command. A bare "stop" is a verb, while "stop using floats" is for the agent.
+    """Return the command that a comment gives with `/convoy` or an @mention; None if it gives none.
+
+    `/convoy stop` is the verb STOP, while `/convoy stop using floats` is a message for the agent.
 
     Args:
         comment: a comment that the fleet has not written.

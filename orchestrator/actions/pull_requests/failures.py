@@ -1,4 +1,7 @@
-"""Words failed checks for agents. A message quotes the end of each log, and the whole log goes as a file."""
+"""Writes the message that asks an agent to fix a failed CI check of its pull request.
+
+The message quotes the end of each log, and the whole log is attached as a file.
+"""
 
 import asyncio
 from collections.abc import Iterable, Sequence
@@ -32,9 +35,10 @@ _WITHOUT_LOG = (
 async def read_failure(
     forge: Forge, checks: Sequence[ForgeCheck], redact: Redact, among: int = 1
 ) -> Feedback:
-    """Return the feedback of failed checks with one name. Several workflows may have such a job.
+    """Download the logs of a failed CI check, and return the message that asks an agent to fix it.
 
-    `among` is the number of requests in the same fix.
+    `checks` all have the same name: several workflows may have such a job. `among` is the number of requests
+    in the same fix, which share the room in one message.
     """
     first = checks[0]
     size = MAX_OUTPUT_CHARS // (among * len(checks))
@@ -59,7 +63,10 @@ async def read_failure(
 
 
 def select_files(roles: Sequence[Role | None], items: Iterable[Feedback]) -> list[Upload]:
-    """Return the files that fit the limits of attachments; none if one of the roles can't open files."""
+    """Return the logs and uploads of the feedback `items` that fit the limits on attachments.
+
+    Return none if one of the roles can't open files.
+    """
     files = list[Upload]()
     if all(role is None or opens_files(role) for role in roles):
         for file in (file for item in items for file in item.files):

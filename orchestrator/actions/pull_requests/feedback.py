@@ -33,7 +33,7 @@ _NO_DIALOGUE = PullDialogue(old_comments={})
 
 @dataclass(frozen=True, slots=True)
 class Feedback:
-    """The open comments of a thread, or a failed CI result."""
+    """One request for an agent on a pull request: a thread's unanswered comments, or a failed CI check."""
 
     key: str
     title: str
@@ -56,7 +56,7 @@ class Feedback:
 
 @dataclass(frozen=True, slots=True)
 class OpenFeedback:
-    """The feedback that has no reply yet."""
+    """The comments of a pull request, sorted into unanswered requests for agents, commands, and the rest."""
 
     items: Sequence[Feedback]
     ignored: Sequence[str]
@@ -226,7 +226,10 @@ def _find_replies(comments: Sequence[ForgeComment], dialogue: PullDialogue) -> l
 
 
 async def fetch_uploads(forge: Forge, pull: PullRequest, item: Feedback) -> Feedback:
-    """Add the uploads of a thread's requests. Only a fix needs them, so a poll downloads nothing."""
+    """Download the files that are uploaded in the comments of `item`, and return `item` with these files.
+
+    Only a fix needs them, so a poll downloads nothing.
+    """
     uploads = PostedFiles(forge)
     for request in item.requests:
         await uploads.add(pull, request.body)

@@ -1,6 +1,7 @@
-"""Plans the follow-up that fixes feedback.
+"""Plans the follow-up job in which agents address the comments and failed CI checks of a pull request.
 
-The follow-up's spec names its feedback. So a worker that was killed replies later, and pays only once.
+The job's spec lists that feedback. So if the git worker is killed, it can still post the replies later, and
+does not pay for a second job.
 """
 
 import re
@@ -43,7 +44,7 @@ from codeconvoy.workers.source_code.charset import as_utf_8
 
 @dataclass(frozen=True, slots=True)
 class Authors:
-    """The agents that have written a workspace's changes."""
+    """Finds the agent that is to get a piece of feedback, among those that wrote a pull request's changes."""
 
     fleet: Fleet
     view: WorkspaceView
@@ -52,7 +53,11 @@ class Authors:
     all_changes: Sequence[Change]
 
     async def task_for(self, item: Feedback) -> str:
-        """Return the task that wrote the line; else the last one that changed the file, or else any file."""
+        """Return the id of the task whose agent gets a comment or a CI failure.
+
+        That is the task that wrote the line in question. Otherwise it is the last task that changed the file,
+        or else the last task that changed anything.
+        """
         at = item.comment.location if item.comment and item.comment.location else self._first_named(item)
         if at is None:
             return self.changes[-1].task_id
@@ -105,7 +110,10 @@ class PullRequestWork:
 
     @property
     def spec(self) -> JobSpec:
-        """The latest job that is not a follow-up. A follow-up may have had only the rest of a budget."""
+        """The spec whose settings apply to the pull request: that of its latest job that is not a follow-up.
+
+        A follow-up may have had only the rest of a budget.
+        """
         specs = [job.spec for job in reversed(self.jobs) if job.spec]
         return next((spec for spec in specs if not spec.purpose.is_follow_up), specs[0])
 
@@ -171,9 +179,10 @@ async def plan_fix(
     usd: float | None,
     source: NewsSource | None = None,
 ) -> JobSpec:
-    """Return the follow-up in which each agent gets its feedback. What exceeds one message is left for later.
+    """Return the spec of a follow-up job that sends each piece of feedback to the agent that wrote the code.
 
-    A ticket's agent also gets the news of its issue, from `source`.
+    Feedback that does not fit into an agent's one message is left for a later job. A ticket's agent also gets
+    the new comments and edits of its issue, from `source`.
 
     Raises:
         BadInput: no agent of the workspace can take a message.

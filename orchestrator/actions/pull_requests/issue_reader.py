@@ -40,7 +40,11 @@ class IssueNews:
 
 
 class IssueReader:
-    """Builds one message of `room` bytes, besides the list of what is left out."""
+    """Builds one message for an agent from the texts and uploads of an issue that the agent has not got yet.
+
+    `last` records what the agent has got. The message has at most `room` bytes, plus a list of what is left
+    out.
+    """
 
     def __init__(
         self,
@@ -103,7 +107,7 @@ class IssueReader:
                 self.mark_read(comment)
 
     async def add_command(self, comment: ForgeComment) -> None:
-        """Take the uploads of a trusted comment whose text the caller sends."""
+        """Mark a trusted `/convoy` comment as read, and download its uploads. The caller sends its text."""
         self.mark_read(comment)
         await self._uploads.add(self._issue, comment.body)
 

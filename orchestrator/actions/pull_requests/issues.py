@@ -1,4 +1,4 @@
-"""Makes goals of issues."""
+"""Reads issues from a forge, and turns each into the text and the attachments of a goal."""
 
 import asyncio
 import os

@@ -11,7 +11,10 @@ from codeconvoy.workers.result.identity import BranchFinder, series_of_ref
 
 
 async def last_open_pull(fleet: Fleet, spec: JobSpec, owner: str) -> PullRecord | None:
-    """Return the pull request of an owner that is the last for a job's ref, if it was last seen open."""
+    """Return the open pull request to which a new job's goals would be added; None if there is none.
+
+    That is the latest pull request of `owner` for the job's ref, if it was open when it was last polled.
+    """
     records = await fleet.jobs().open_pull_requests()
     if not records:
         return None

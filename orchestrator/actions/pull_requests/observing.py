@@ -1,4 +1,7 @@
-"""Observes a pull request. Its head comes from git, since a forge lags behind each push."""
+"""Reads the present state of a pull request: its commits, CI checks, reviews and comments.
+
+The head commit comes from git, since a forge's API lags behind each push.
+"""
 
 import dataclasses
 from collections.abc import Container, Mapping, Sequence
@@ -37,7 +40,7 @@ _NO_FEEDBACK = OpenFeedback((), ())
 
 @dataclass(frozen=True, slots=True)
 class ServerTips:
-    """The branch of a pull request and its base, as the git server has them."""
+    """The tips of a pull request's branch and of its base on the git server, and how the two compare."""
 
     head: str
     base: str = ""
@@ -52,7 +55,7 @@ class ServerTips:
 
 @dataclass(frozen=True, slots=True)
 class ObservedPull:
-    """An observation, with the forge's answers that acting on it needs."""
+    """The state of a pull request at one poll (`seen`), with the forge's data that is needed to act on it."""
 
     seen: PullObservation
     pull: PullRequest
@@ -67,14 +70,17 @@ class ObservedPull:
 
 
 async def read_branch_tip(forge: Forge, name: str) -> str:
-    """Return the tip of a branch by the forge's API; empty if only git can tell."""
+    """Return the commit at the tip of a branch, from the forge's API; empty if the API does not give it."""
     with skipping("branches", []):
         return await forge.branch_tip(name)
     return ""
 
 
 async def read_shown_tips(forge: Forge, pull: PullRequest, branch: str) -> tuple[str, str] | None:
-    """Return the head and the base's tip; None if the pull request lags behind a push, or is from a fork."""
+    """Return the commits of a pull request's head and of its base's tip, as the forge's API shows them.
+
+    Return None if the pull request lags behind a push to `branch`, or is from a fork.
+    """
     if await read_branch_tip(forge, branch) == pull.commit and (
         base := await read_branch_tip(forge, pull.base)
     ):

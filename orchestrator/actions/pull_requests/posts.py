@@ -32,7 +32,7 @@ _WEB_PAGE = re.compile(rb"\s*<(?:!doctype )?html", re.IGNORECASE)
 
 @dataclass
 class PostedFiles:
-    """The uploads that go with one message."""
+    """Downloads the files that people have uploaded in issues and comments, for one message to an agent."""
 
     forge: Forge
     attached: Sequence[Attachment] = ()
@@ -43,7 +43,11 @@ class PostedFiles:
     _tried: set[tuple[str, str]] = field(default_factory=set)
 
     async def add(self, page: ForgeIssue | PullRequest, text: str, doubt: str = "") -> None:
-        """Download the uploads of a text. With a `doubt`, take only pictures: its approver sees no others."""
+        """Download the uploads that `text` links to, and list in `missing` those that are refused.
+
+        `doubt` is the reason why the text's author is not trusted, if any. Then only pictures are taken,
+        since the person who approves the text sees no other uploads.
+        """
         for link in links_in(text):
             is_file = link.is_picture or self.forge.upload_url(link.url)
             reason = "" if link.is_picture else doubt
@@ -76,7 +80,7 @@ def _refuse(reason: str) -> BadInput:
 
 
 def list_left_out(parts: Iterable[str]) -> tuple[str, ...]:
-    """Return the parts as a bounded list of short lines."""
+    """Shorten the list of texts and files that an agent does not get, to `MAX_LEFT_OUT` short lines."""
     lines = list(dict.fromkeys(map(_shorten, parts)))
     if len(lines) > MAX_LEFT_OUT:
         lines[MAX_LEFT_OUT - 1 :] = ["further comments or files"]

@@ -1,4 +1,7 @@
-"""Words the replies of one fix: one in each thread, and one comment for all other feedback. Pure."""
+"""Writes the texts that the fleet posts on a pull request after agents have worked on its feedback.
+
+Each review thread gets one reply, and all other feedback shares one comment. This module does no IO.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
@@ -27,7 +30,7 @@ _NO_ANSWERS = BatchAnswers({}, "")
 
 @dataclass(frozen=True, slots=True)
 class FixOutcome:
-    """What one agent has made of its feedback."""
+    """What one agent has pushed and answered in response to the feedback on a pull request."""
 
     facts: str
     """Markdown that tells what was pushed, or why nothing was."""
@@ -37,7 +40,7 @@ class FixOutcome:
 
 
 class FixReply(NamedTuple):
-    """A comment to write, and the keys of the feedback that it answers."""
+    """A reply to post on a pull request, and the keys of the comments and CI failures that it answers."""
 
     keys: tuple[str, ...]
     text: str
@@ -45,7 +48,7 @@ class FixReply(NamedTuple):
 
 
 def outcome_of(work: PullRequestWork, job_id: str, task_id: str) -> FixOutcome:
-    """Return the outcome of the feedback that a job has taken to the agent of a task."""
+    """Return what the agent of `task_id` has pushed and answered in `job_id`, a job that fixes feedback."""
     # A retry repeats only the tasks that had not finished.
     by_id = {job.job_id: job for job in work.jobs}
     job = by_id[job_id]
@@ -81,7 +84,9 @@ def reply_for(
     *,
     is_ticket: bool = False,
 ) -> FixReply:
-    """Return the reply that covers the feedback with this key.
+    """Return the reply to post on a pull request for the comment or CI failure `key`, after its fix.
+
+    A comment in a review thread gets a reply of its own. All other feedback of the fix shares one reply.
 
     Args:
         key: the feedback that lacks a reply.

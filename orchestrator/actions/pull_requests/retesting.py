@@ -1,4 +1,7 @@
-"""Plans a retest: it has the checks that `convoy apply` would run, with the settings of the base."""
+"""Plans a retest: the local check of a pull request, merged with its base and those ahead of it in the queue.
+
+It runs the checks that `convoy apply` would run, with the settings of the base.
+"""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -33,7 +36,10 @@ from codeconvoy.workers.result.passes import passed_commits
 def plan_retest(
     work: PullRequestWork, retest: Retest, last: Retest | None, priority: int, cache: Path
 ) -> RetestAsked:
-    """Return the request for a runner. It has its outcome already if nothing needs to run.
+    """Merge a pull request with its base and those ahead of it, and return the request for its check.
+
+    If no runner is needed, the record has the outcome already: for example, if the merge conflicts, or if
+    these files have passed the check before.
 
     Raises:
         Unavailable: the git server can't be reached.

@@ -30,12 +30,15 @@ def threads_of(comments: Iterable[ForgeComment]) -> list[list[ForgeComment]]:
 
 
 def key_of(comment: ForgeComment) -> str:
-    """Return the name of a comment in the marker of its reply."""
+    """Return a comment's key, `KIND-ID`, by which the hidden marker in the fleet's reply refers to it."""
     return f"{comment.kind}-{comment.id}"
 
 
 def replied_to(comment: ForgeComment) -> list[str]:
-    """Return the keys of the feedback that a comment claims to answer."""
+    """Return the keys in a comment's hidden `<!-- convoy:reply … -->` marker: the feedback that it answers.
+
+    Anybody can write such a marker, so the caller has to check the author.
+    """
     marker = _REPLY.search(comment.body)
     if marker:
         return marker[1].split()
@@ -61,9 +64,10 @@ def message_of(
     hunk: str,
     remarks: Sequence[ForgeComment],
 ) -> str:
-    """Return the message for the requests of trusted users. They come first, since a long one is cut.
+    """Return the message that asks an agent to address `requests`, the trusted users' comments in a thread.
 
-    `remarks` are the trusted plain comments to which the requests may refer.
+    The requests come first, since a long message is cut. Then follow `remarks`, the trusted plain comments to
+    which the requests may refer, the diff `hunk`, and the thread's earlier comments.
     """
     last = requests[-1]
     parts = [f"Address the {title_of(last)}" + (" on the pull request" if last.location is None else "")]

@@ -1,4 +1,4 @@
-"""Decides whose words on a forge may start paid work."""
+"""Decides which users of a forge may start paid work of agents, with their issues and comments."""
 
 from collections.abc import Iterable, Mapping
 from typing import Self
@@ -7,7 +7,7 @@ from codeconvoy.workers.forge.protocol import Forge
 
 
 class TrustedUsers:
-    """The users with write access, the token's own user, and those that the command names."""
+    """The users who may start work: those with write access, the token's own, and those of `--trust`."""
 
     def __init__(
         self,
@@ -27,7 +27,7 @@ class TrustedUsers:
         return cls(forge, await forge.own_login(), named)
 
     async def doubt_about(self, login: str, *, is_bot: bool = False) -> str:
-        """Return why a user is not trusted; empty if the user is. A bot has to be named."""
+        """Return why a user is not trusted; empty if the user is. A bot must be named in `--trust`."""
         if is_bot and login.lower() not in self._named:  # on GitLab, each access token is a member
             return f"{login} is a bot"
         if login and login.lower() in (self.own_login.lower(), *self._named):
@@ -39,7 +39,10 @@ class TrustedUsers:
         return f"{login or 'a deleted user'} has no write access"
 
     async def can_write(self, login: str) -> bool | None:
-        """Return the forge's answer, which is read once for each user."""
+        """Return whether a user has write access to the repository; None if the token may not see that.
+
+        The forge is asked only once for each user.
+        """
         if login.lower() not in self.write_access:
             self.write_access[login.lower()] = await self._forge.can_write(login)
         return self.write_access[login.lower()]

@@ -1,4 +1,4 @@
-"""Asks the fleet to look after a pull request, and takes that back."""
+"""Starts and ends the upkeep of a pull request, and asks the git worker for its present state."""
 
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
@@ -23,7 +23,10 @@ async def record_of(fleet: Fleet, job: JobState) -> PullRecord | None:
 
 
 async def current_records(fleet: Fleet, workspaces: Collection[str]) -> Mapping[str, PullRecord]:
-    """Return records with all that has been written to the log before this call."""
+    """Return the pull request record of each workspace, once the projection has caught up with `jobs`.
+
+    So the records include everything that was written to that topic before this call.
+    """
     if not workspaces:
         return {}
     async with fleet.bus.reader() as reader:
@@ -32,9 +35,11 @@ async def current_records(fleet: Fleet, workspaces: Collection[str]) -> Mapping[
 
 
 async def request_report(fleet: Fleet, record: PullRecord) -> bool:
-    """Have the git worker look at a pull request, unless it is merged or has a job. Return whether it will.
+    """Ask the git worker to read a pull request's state from the forge again. Return whether it was asked.
 
-    The last report may be days old, and a closed one may have been reopened. Stating its link outdates it.
+    It is not asked if the pull request is merged, or has a running job. The last report may be days old, and
+    a closed pull request may have been reopened. Writing the `PullLinked` fact again marks that report as
+    outdated.
     """
     if record.running or record.report.stage is PullStage.MERGED:
         return False
@@ -44,7 +49,10 @@ async def request_report(fleet: Fleet, record: PullRecord) -> bool:
 
 
 async def await_report(fleet: Fleet, workspace: str) -> bool:
-    """Wait until the git worker has looked at a pull request as it is now. Return False if none does."""
+    """Wait until the git worker has reported the present state of a workspace's pull request.
+
+    Return False if there is no such report within `REPORT_SECONDS`.
+    """
     try:
         async with asyncio.timeout(REPORT_SECONDS):
             records = await current_records(fleet, [workspace])
@@ -67,7 +75,10 @@ async def end_upkeeps(fleet: Fleet, record: PullRecord, upkeeps: Sequence[Upkeep
 
 
 async def cancel_upkeeps(fleet: Fleet, workspaces: Collection[str], reason: str) -> list[PullRecord]:
-    """End all upkeeps of some pull requests, and cancel their fixes. Return the records that had either."""
+    """Stop the fleet's upkeep of these workspaces' pull requests, and cancel the jobs that it has started.
+
+    Return the records of the pull requests that had an upkeep or such a job.
+    """
     active = [record for record in (await current_records(fleet, workspaces)).values() if _is_kept(record)]
     for record in active:
         await end_upkeeps(fleet, record, record.open_upkeeps)
@@ -80,7 +91,7 @@ async def cancel_upkeeps(fleet: Fleet, workspaces: Collection[str], reason: str)
 
 
 def running_fixes(record: PullRecord) -> list[PullJob]:
-    """Return the open jobs that the fleet has started."""
+    """Return the open jobs that the fleet has started by itself for a pull request, such as a fix of CI."""
     return [job for job in record.jobs if job.serves and not job.status.ended]
 
 

@@ -1,4 +1,7 @@
-"""Words the intake's comments. Each ends with a hidden marker, so the issue itself records what is posted."""
+"""Writes the texts of the comments that `convoy tickets` posts on issues.
+
+Each ends with a hidden marker, so the issue itself records what is posted.
+"""
 
 import re
 import textwrap
@@ -139,7 +142,10 @@ def headline_of(comment: TicketStatus | IssueNotice) -> str:
 
 
 def receipt_text(digest: str, seen: SeenIssue, *, merges: bool) -> str:
-    """Return the status before there is a job. It keeps the earlier event, so the label stays pending."""
+    """Return the first status comment, "Label seen", which an issue gets before its job exists.
+
+    Its hidden marker keeps the id of the earlier label event, so the new label still counts as not handled.
+    """
     stamp = _stamp(seen.shown_event, digest, seen.last_old_comment)
     parts = ("**codeconvoy: Label seen**", _RECEIPT, _MERGE_RECEIPT if merges else "", _STEER, stamp)
     return "\n\n".join(filter(None, parts))
@@ -212,7 +218,7 @@ def notice_text(notice: IssueNotice, record: TicketRecord | None) -> str:
 
 
 def raw_quote(text: str) -> str:
-    """Return a text as a code block. Long lines are broken, since their ends would be out of sight."""
+    """Return a text as a Markdown code block. Long lines are wrapped to keep their ends in sight."""
     rows = (row for line in text.split("\n") for row in textwrap.wrap(line, _QUOTE_COLUMNS) or [""])
     return block("\n".join(rows), MAX_QUOTE_CHARS)
 
@@ -224,7 +230,11 @@ def read_marker(comment: ForgeComment) -> OwnComment | None:
 
 
 def read_last_old(own: Sequence[ForgeComment], last_comment: int) -> int:
-    """Return the last comment from before the upgrade from 0.6, whose status comments don't name one."""
+    """Return the id of an issue's last comment from before the fleet was upgraded from version 0.6.
+
+    The id is in a hidden marker of the status comment, which is among the fleet's `own` comments. A status
+    comment of 0.6 has no such marker: then return `last_comment`. Without a status comment, return 0.
+    """
     for comment in own:
         if (marked := read_marker(comment)) and marked.key == STATUS_KEY:
             found = _LAST_OLD.search(comment.body)

@@ -24,7 +24,10 @@ _PULL_STATES = {
 
 
 async def read_blockers(forge: Forge, issue: ForgeIssue, host: ForgeHost, repository: str) -> tuple[str, ...]:
-    """Return the names of the work that an issue depends on, by its text and by the forge's own relation."""
+    """Return the issues and pull requests that an issue waits for, as names such as `acme/shop#12`.
+
+    They come from lines such as `Blocked by #12` in its text, and from the forge's own list of blockers.
+    """
     related = [url or "a hidden issue" for url in await forge.issue_blockers(issue)]
     entries = (*find_blockers(issue.body), *related)
     names = tuple(dict.fromkeys(_resolve(entry, host, repository) for entry in entries))
@@ -42,7 +45,10 @@ def find_named_work(text: str, issue_name: str) -> list[str]:
 
 
 def is_unclear(name: str) -> bool:
-    """Return whether a blocker is only some words of the issue, about which a person has to decide."""
+    """Return whether a blocker's name is free text in backticks, and not an issue or a pull request.
+
+    A person has to decide about such a blocker.
+    """
     return name.startswith("`")
 
 
@@ -65,7 +71,7 @@ def split_name(name: str) -> tuple[str, int]:
 
 
 def leads_to(start: str, goal: str, blockers: Mapping[str, Sequence[str]]) -> bool:
-    """Return whether one issue is another, or waits for it through any number of others."""
+    """Return whether the issue `start` is the issue `goal`, or waits for it through a chain of `blockers`."""
     reached = [start]
     for name in reached:
         reached += [blocker for blocker in blockers.get(name, ()) if blocker not in reached]

@@ -17,12 +17,19 @@ _LOCAL_FOLDERS = re.compile(
 
 
 def hide_machine(text: str) -> str:
-    """Return a reason without the worker's name and folders. Of a path, only the last part stays."""
+    """Remove the worker's host name and local folders from an error's text, before it is posted on a forge.
+
+    Of a path, only the last part stays.
+    """
     return _LOCAL_FOLDERS.sub("…/", _KEPT_COMMITS.sub("", text))
 
 
 def failure_text(author: TaskState, draft: StoredResult | None, redact: Callable[[str], str]) -> str:
-    """Return the cause, the agent's report, and the last objection, which quotes the check's output."""
+    """Return the text that explains a failed task on its issue.
+
+    It has the cause, the agent's report, and the last objection to the agent's work, which quotes the check's
+    output.
+    """
     report = author.task.report
     objection = "".join(author.task.feedback[-1:])
     if draft is not None:

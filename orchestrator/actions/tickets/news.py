@@ -20,7 +20,10 @@ from codeconvoy.workers.forge.protocol import Forge
 
 @dataclass(frozen=True, slots=True)
 class NewsSource:
-    """The issue of one ticket. Whoever starts a turn reads it, and records the reading with that turn."""
+    """Reads the comments and edits of a ticket's issue that the ticket's agent has not got yet.
+
+    The caller that starts a turn of the agent reads them, and records the returned `reading` with that turn.
+    """
 
     forge: Forge
     users: TrustedUsers
@@ -34,7 +37,7 @@ class NewsSource:
         *,
         is_afresh: bool = False,
     ) -> IssueNews:
-        """Return the news in at most `room` bytes.
+        """Return the issue's comments, edits and uploads that the agent has not got, in at most `room` bytes.
 
         Args:
             room: the size that the turn's message has left.

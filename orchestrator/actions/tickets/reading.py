@@ -77,7 +77,10 @@ async def observe_issue(forge: Forge, issue: ForgeIssue, label: str, users: Trus
 
 
 async def read_issue_hold(forge: Forge, target: GroupTarget, users: TrustedUsers) -> str:
-    """Return why a ticket must not be merged now; else empty. The intake may be a minute behind, or down."""
+    """Return why a ticket's issue forbids merging its pull request now, as when it is closed; else empty.
+
+    The issue is read from the forge, since `convoy tickets` may be a minute behind, or down.
+    """
     assert target.issue is not None, "the target is a labelled issue"
     if target.is_dropped or not all(job.status.ended for job in target.jobs):
         return "its ticket was stopped, or has further work"
@@ -98,7 +101,12 @@ async def read_issue_hold(forge: Forge, target: GroupTarget, users: TrustedUsers
 
 
 async def read_ticket_goal(forge: Forge, issue: ForgeIssue, users: TrustedUsers) -> IssueGoal:
-    """Return an issue's goal. An outsider's has nothing that its quote would leave out."""
+    """Return the goal for a labelled issue.
+
+    If the issue's author is not trusted, a person must approve a quote of the goal in a comment. So the
+    goal's secrets are redacted, as in that quote, and `BadInput` is raised if it is too long to be quoted
+    whole.
+    """
     goal = await read_goal(forge, issue, users, "issue")
     if not (doubt := await users.doubt_about(issue.author, is_bot=issue.is_by_bot)):
         return goal

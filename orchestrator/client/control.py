@@ -1,7 +1,7 @@
-"""Gives jobs a fleet. Every front end starts and continues its jobs through `JobControl`.
+"""Finds or starts a fleet for a job. Every front end starts and continues its jobs through `JobControl`.
 
-A detached job keeps a local fleet running until its end. An attended one has its fleet only while its caller
-watches it.
+A detached job keeps a local fleet running until the job ends. An attended job has its fleet only while its
+caller watches it.
 """
 
 import asyncio
@@ -78,7 +78,7 @@ class FleetVisit:
 
 @dataclass(frozen=True, slots=True)
 class AttendedJob:
-    """A job whose workers are ready."""
+    """A job whose workers run during the block of `JobControl.attend`. `begin` submits it if it is new."""
 
     fleet_kind: FleetKind
     preview: Preview | None
@@ -89,7 +89,10 @@ class AttendedJob:
 
 @dataclass(frozen=True, slots=True)
 class JobControl:
-    """Uses the fleet of its settings, or starts a local one. Methods that are not async block."""
+    """Starts and continues jobs, on the fleet that the settings name, or on a local fleet that it starts.
+
+    The methods that are not async block.
+    """
 
     settings: Settings
     on_note: OnNote
@@ -105,7 +108,7 @@ class JobControl:
 
     @property
     def starts_workers(self) -> bool:
-        """Whether the roles of a new job would run on this machine."""
+        """Whether a new job's workers would be started on this machine, since there is no standing fleet."""
         return not has_standing_fleet(self.settings)
 
     @property
@@ -119,7 +122,7 @@ class JobControl:
 
     @property
     def is_disturbed(self) -> bool:
-        """Whether a local fleet waits for a service or for disk space."""
+        """Whether the fleet is a local one whose Kafka or Redis is down, or whose disk is full."""
         return is_disturbed(self.settings)
 
     async def read_through_outage[T](self, read: Callable[[], Awaitable[T]]) -> T:
@@ -133,7 +136,10 @@ class JobControl:
         return GitHostWait(self.settings.cache, self.on_note, is_enabled=self.waits_for_git)
 
     def preview(self, spec: JobSpec, *, is_dry_run: bool = False) -> Preview:
-        """Check a job against its repository and, if it would run there, against this machine."""
+        """Validate a job without submitting it, and return the files and tasks that it would have.
+
+        If its workers would run on this machine, also check that its agents and the sandbox can run here.
+        """
         if not (spec.owner or spec.purpose.is_continuation):  # those inherit even an empty owner
             owner = self.settings.owner or current_owner()
             spec = msgspec.structs.replace(spec, owner=owner, has_default_owner=True)
@@ -146,12 +152,15 @@ class JobControl:
             return preview_here(self.settings, spec, self.on_note, runs_here=runs_here)
 
     def reserved(self, *, writes: bool) -> AbstractAsyncContextManager[FleetGrant | None]:
-        """Keep a local fleet running. One that is not up is started without agents."""
+        """Return a context that keeps the local fleet running, and starts it without agents if it is stopped.
+
+        If the caller `writes`, the orchestrator and the git worker run too, so that jobs advance.
+        """
         return in_thread(reserve_stored(self.settings, self.on_note, writes=writes, lingers=self.lingers))
 
     @asynccontextmanager
     async def visit(self, *, writes: bool = False) -> AsyncIterator[FleetVisit]:
-        """Connect to the fleet, which is `reserved` meanwhile."""
+        """Connect to the fleet for the `with` block. A local fleet is started if needed, as by `reserved`."""
         async with self.reserved(writes=writes) as grant, self._connect() as fleet:
             yield FleetVisit(fleet, grant)
 
@@ -221,9 +230,10 @@ class JobControl:
 
     @contextmanager
     def steer_attended(self, steer: Steer) -> Iterator[tuple[Continuation, bool]]:
-        """Run `steer`.
+        """Call `steer`, a retry, message or update, and keep a local fleet running for the `with` block.
 
-        Yield its continuation, and whether the caller has to provide workers in this block.
+        Yield the `Continuation` that `steer` returns, and whether the caller has to provide workers in this
+        block.
         """
 
         async def run() -> Continuation:
@@ -246,7 +256,10 @@ class JobControl:
                 )
 
     def detach(self, job: AttendedJob) -> tuple[str, str]:
-        """Let a job go on without this process. Return its id, and a new job's workspace if known."""
+        """Submit an attended job if it is new, and keep a local fleet running until that job ends.
+
+        Return the job's id, and the workspace of a new job if that is known.
+        """
 
         async def run() -> tuple[str, str]:
             async with self._connect(has_topics=False) as fleet:
@@ -274,7 +287,11 @@ class JobControl:
             return (await asyncio.to_thread(self.detach, job))[0]
 
     async def steer(self, steer: Steer) -> Continuation:
-        """Retry or tell. Then start the successor, or see that the job which has the work has workers."""
+        """Call `steer`, a retry, message or update, on the fleet, and make sure that the work goes on.
+
+        If it plans a new job, submit that job. If the work is in an open job without workers, start its
+        workers.
+        """
         was_working = await asyncio.to_thread(lambda: self.is_working)
         async with self.visit(writes=True) as visit:
             continuation = await steer(self.steering(visit.fleet))

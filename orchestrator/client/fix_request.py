@@ -1,4 +1,4 @@
-"""What `convoy pr fix` asks for, and what the record of the pull request shows of it."""
+"""Builds the request of `convoy pr fix`, and reads its progress from the record of the pull request."""
 
 import re
 import uuid
@@ -28,7 +28,7 @@ _JOB_ID = re.compile(r"(?!\d{1,7}$)[0-9a-f]{4}[0-9a-f-]*")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FixOptions:
-    """The limits of the command, except for its budget."""
+    """The options of `convoy pr fix`, except for its budget."""
 
     is_lasting: bool
     rounds: int
@@ -40,7 +40,7 @@ class FixOptions:
 
 @dataclass(frozen=True, slots=True)
 class FixRequest:
-    """A request, with the latest record of its pull request."""
+    """One `convoy pr fix`: the upkeep that it asks of the fleet, and the pull request's latest record."""
 
     upkeep: Upkeep
     record: PullRecord
@@ -53,7 +53,10 @@ class FixRequest:
 
     @property
     def ending(self) -> str | None:
-        """The reason why work is left; empty if none is; None while the fleet works on the request."""
+        """How the request has ended: empty if all is done, or else the reason why work is left.
+
+        It is None while the fleet still works on the request.
+        """
         record = self.record
         report = record.report
         if report.stage.has_ended:
@@ -72,7 +75,10 @@ class FixRequest:
         return None
 
     def check_forge(self) -> None:
-        """Raise if the forge has refused. Only a lasting request waits for one that does not answer."""
+        """Raise if the git worker has reported that the forge refuses access, or does not answer.
+
+        With `--watch`, a forge that does not answer is waited for, and raises nothing.
+        """
         report = self.record.report
         if report.is_refused:
             raise BadInput("PR", report.detail, "The fleet's git worker needs that access")
@@ -93,7 +99,7 @@ class FixRequest:
 
     @property
     def left_usd(self) -> float:
-        """The rest of the budget, for a request that has one."""
+        """The dollars left of the request's budget, or `NO_MONEY`. The request must have a budget."""
         if self.record.has_run_out(self.upkeep):
             return NO_MONEY
         return self.upkeep.usd - self.record.spent_on(self.upkeep)
@@ -115,7 +121,10 @@ async def workspace_of_pull(fleet: Fleet, wanted: str | None) -> str:
 async def prepare_request(
     fleet: Fleet, workspace: str, options: FixOptions, usd: float | None, on_note: OnNote
 ) -> FixRequest:
-    """Repeat a push that has failed, and return the request, which is not yet written."""
+    """Build the request of `convoy pr fix` for a workspace's pull request. The caller writes it to Kafka.
+
+    If the last push to the pull request has failed, push again first.
+    """
     work = await read_work(fleet, workspace)
     record = (await current_records(fleet, [workspace])).get(workspace)
     latest = next((job for job in reversed(work.jobs) if job.ended and job.imported and job.change), None)

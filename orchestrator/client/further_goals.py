@@ -22,7 +22,11 @@ from codeconvoy.schemas.parts.agent_choice import PARTS
 
 
 def joins(job: JobState, result: BranchResult) -> bool:
-    """Return whether a further goal has to join a running job, since a new one would have another result."""
+    """Return whether a goal that the user adds while watching `job` must go into that job, and not a new one.
+
+    It must if the job still runs and a new job would work on another result, as when `job` has a pull
+    request.
+    """
     is_apart = not result.is_current or result.separate_workspace(job) or (job.spec and job.spec.pull_request)
     return bool(is_apart and takes_messages(job) and listed_goals(job))
 
@@ -36,7 +40,7 @@ def typed_choices(job: JobState) -> dict[str, str]:
 
 
 async def start_goal_like(control: JobControl, job: JobState, goal: str, choices: JobOptions) -> str:
-    """Start a goal with a job's reviewers, and with its overrides of convoy.toml. Return the new job's id."""
+    """Start a new job for `goal`, with the reviewers and convoy.toml overrides of `job`. Return its id."""
     here = Path.cwd()
     typed = [TypedText(goal, (here,))]
     cache = control.settings.cache

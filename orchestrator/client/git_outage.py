@@ -15,7 +15,11 @@ RETRY_SECONDS = 5.0
 
 
 class GitHostWait:
-    """One action's wait for git hosts. It raises `Unreachable` if that is over, or does not apply."""
+    """Retries reading a repository while its git host is down, within one time limit for a user's action.
+
+    `Unreachable` is raised after that limit, or at once if waiting is off or this machine has never read the
+    URL.
+    """
 
     def __init__(self, cache: Path, on_note: Callable[[str], None], *, is_enabled: bool = True) -> None:
         self._cache = cache
@@ -24,7 +28,7 @@ class GitHostWait:
         self._began: float | None = None
 
     def should_retry(self, repository: str, outage: Unreachable) -> bool:
-        """Return whether to read a repository again. The first wait is announced."""
+        """Return whether to keep waiting for a git host that is down. The first time, notify the user."""
         patience = self._patience(repository)
         if patience and self._began is None:
             self._began = time.monotonic()
@@ -35,7 +39,7 @@ class GitHostWait:
         time.sleep(RETRY_SECONDS)
 
     def repeat[T](self, read: Callable[[], T], spec: JobSpec) -> T:
-        """Call `read` until a new job's repository can be reached."""
+        """Return the result of `read`, and call it again after a pause while the job's git host is down."""
         while True:
             try:
                 return read()
@@ -55,7 +59,10 @@ class GitHostWait:
             await asyncio.sleep(RETRY_SECONDS)
 
     async def await_host(self, repository: str) -> bool:
-        """Wait until the host of a known URL answers. Return whether it was down."""
+        """Wait until a repository's git host answers, and return whether it was down.
+
+        A local path, or a URL that this machine has never read, is not waited for.
+        """
         tries = 0
 
         async def ask(url: str) -> None:

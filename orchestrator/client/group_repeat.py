@@ -1,4 +1,4 @@
-"""What a repeated `convoy run --each` has to know of its group before it changes anything."""
+"""Compares a repeated `convoy run --each` with the group that it has started before, and changes nothing."""
 
 import os
 from collections.abc import Collection, Iterator, Mapping
@@ -25,7 +25,7 @@ _NAMED = 10
 
 @dataclass(frozen=True)
 class RepeatedCommand:
-    """A command for a group that exists."""
+    """A `convoy run --each` whose group exists, and how its options differ from the last command's."""
 
     group: JobGroup
     steps: Mapping[str, TargetStep]
@@ -35,14 +35,22 @@ class RepeatedCommand:
     difference: list[str]
 
     def unlisted(self, listed: Collection[str]) -> list[str]:
-        """Return the paths and URLs of the other targets, if they have to be planned again."""
+        """Return the paths and URLs of the group's targets that this command does not list.
+
+        They have to be planned again with the new options. If the options have not changed, return none.
+        """
         if self.group.command and not self.difference:
             return []
         specs = (spec for name, spec in self.wanted.items() if name not in listed)
         return [os.path.join(spec.repository, spec.directory).rstrip("/") for spec in specs]
 
     def check_problems(self, problems: Mapping[str, str], listed: Collection[str]) -> dict[str, str]:
-        """Return the problems that count. Raise `BadInput` if a target would miss the difference."""
+        """Return `problems`, the reasons why targets can't be planned, without the irrelevant targets.
+
+        Those are the dropped targets, and the finished ones that the command does not list. Raise `BadInput`
+        if the options have changed and an unfinished target has a problem, since it would keep the old
+        options.
+        """
         finished = (name for name, step in self.steps.items() if step.is_done and name not in listed)
         ignored = {*self._dropped, *finished}
         kept = {name: reason for name, reason in problems.items() if name not in ignored}
@@ -80,7 +88,10 @@ class RepeatedCommand:
 
 
 async def read_repeat(steering: GroupSteering, options: Mapping[str, str]) -> RepeatedCommand | None:
-    """Compare a command with its group's; None if the group is new. Raise `BadInput` if it can't apply."""
+    """Compare the options of a `convoy run --each` with those of its group's last command.
+
+    Return None if the group is new. Raise `BadInput` if the group can't take the new options.
+    """
     if await steering.find() is None:
         return None
     group, pulls = await steering.read_with_pulls()

@@ -26,7 +26,7 @@ _NOTHING_TO_PUBLISH = (TargetState.CLEAN, TargetState.DROPPED, TargetState.MERGE
 
 @dataclass(frozen=True, slots=True)
 class TargetDiff:
-    """The changes of one target. It has no diff if it has no job, or if there is an error."""
+    """The diff of one target of a group. `diff` is None if the target has no job, or after an `error`."""
 
     row: TargetRow
     diff: JobDiff | None = None
@@ -48,7 +48,7 @@ async def read_target_diffs(
 
 
 async def publish_named(fleet: Fleet, wanted: str | None, options: JobOptions) -> PublishOutcome:
-    """Publish a job with these options of its pull request."""
+    """Publish the job whose id begins with `wanted`. `options` may ask for a pull request."""
     await require_started_job(fleet.jobs(), wanted)
     job = await find_job(fleet.jobs(), wanted)
     return await publish_work_of(fleet, job, pull_request_of(await known_pull_request(fleet, job), options))
@@ -57,7 +57,10 @@ async def publish_named(fleet: Fleet, wanted: str | None, options: JobOptions) -
 async def publish_targets(
     fleet: Fleet, group: JobGroup, options: JobOptions
 ) -> AsyncIterator[tuple[TargetRow, PublishOutcome]]:
-    """Publish one target after the other, as forges ask of their clients, and yield each outcome."""
+    """Run `convoy publish` for each target of a group, and yield each target with its outcome.
+
+    The targets are published one at a time, as forges ask of their clients.
+    """
 
     async def publish(row: TargetRow) -> PublishOutcome:
         if row.state in _NOTHING_TO_PUBLISH:

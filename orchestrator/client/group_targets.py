@@ -69,7 +69,7 @@ class _TargetSettings(NamedTuple):
 
 @dataclass(frozen=True)
 class TargetPlanner:
-    """Plans the jobs of one command. The options override each target's own settings."""
+    """Plans a job for each target of `convoy run --each`. The options override each convoy.toml."""
 
     control: JobControl
     group: GroupSpec
@@ -88,7 +88,7 @@ class TargetPlanner:
     """The position of the goal among several, which decides its agent."""
 
     def plan(self, targets: Collection[str]) -> tuple[dict[str, Preview], dict[str, str]]:
-        """Return the jobs, and the reasons why the other targets have none; both by target."""
+        """Return two mappings by target: the planned jobs, and why the other targets have none."""
         jobs = {}
         problems = {}
         first_at: dict[str, str] = {}

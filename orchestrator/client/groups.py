@@ -36,7 +36,10 @@ from codeconvoy.workers.llm.safeguards.usage_limit import forget_usage_limits
 
 
 class GroupSteering:
-    """One group on a connected fleet. A target that refuses an action stops no other."""
+    """The user's actions on one group of a connected fleet, such as adding a rule or cancelling its jobs.
+
+    If one target refuses an action, the other targets still get it.
+    """
 
     def __init__(self, fleet: Fleet, owner: str, name: str, tickets: Collection[str] = ()) -> None:
         """The `tickets` with these keys are read even if they have left the group's working set."""
@@ -51,7 +54,7 @@ class GroupSteering:
         self._ends = fleet.job_log_ends(self._reader)
 
     async def find(self) -> JobGroup | None:
-        """Return the group with all facts that are on the log by now."""
+        """Return the group, once the projection has caught up with `jobs`; None if it does not exist."""
         return await self._jobs.group(self._owner, self._name, await self._ends.of_all(), self._tickets)
 
     async def read(self) -> JobGroup:
@@ -77,7 +80,11 @@ class GroupSteering:
     async def state(
         self, jobs: Mapping[str, Preview], limits: Mapping[str, Any], options: Mapping[str, str]
     ) -> None:
-        """Record a command, and submit the jobs of new targets. Repeating it completes an interrupted one."""
+        """Record a `convoy run --each` in Kafka: its options, its limits, and each target's job spec.
+
+        Submit the jobs of the targets that are new to the group. If a call is interrupted, repeating it
+        completes it.
+        """
         await store_uploads(self.fleet, (file for job in jobs.values() for file in job.spec.all_attachments))
         jobs = {name: dataclasses.replace(job, spec=without_uploads(job.spec)) for name, job in jobs.items()}
         new = [job.submitted for job in jobs.values()]
@@ -100,7 +107,7 @@ class GroupSteering:
         await self.submit(new)
 
     async def switch_merging(self, group: JobGroup, wanted: Mapping[str, JobSpec]) -> None:
-        """Turn `--merge` on or off, as in the job that is now wanted for each of some targets."""
+        """Turn `--merge` on or off for existing targets, so that each matches its job spec in `wanted`."""
         facts: dict[str, TargetChanged] = {}
         for name in wanted.keys() & group.targets.keys():
             facts |= switch_merging(group.targets[name], wanted[name])
@@ -132,7 +139,7 @@ class GroupSteering:
         return wishes
 
     async def request(self, request: TargetRequest) -> None:
-        """Make a request for all targets that are not dropped."""
+        """Record a request, such as to retry or to stop, for each target of the group that is not dropped."""
         if request is TargetRequest.RETRY:  # the user may have raised one
             await forget_usage_limits(self.fleet.redis, self.fleet.redis_prefix)
         await write_facts(self.fleet, request_all(await self.read(), request))
@@ -153,7 +160,10 @@ class GroupSteering:
         return await self._set_limits(group, replace(group.spec, **fields))
 
     async def restate_intake(self, limits: Mapping[str, Any]) -> GroupSpec:
-        """Record the limits with which `convoy tickets` has started, and return those that now apply."""
+        """Record the limits with which `convoy tickets` has started, and return the group's new limits.
+
+        The budget may differ from the given one, if a user has changed it since an earlier start.
+        """
         group = await self.read()
         asked_usd = limits.get("usd", 0.0)
         fields = {**limits, "usd": decide_budget(group, asked_usd), "asked_usd": asked_usd}
@@ -175,7 +185,10 @@ class GroupSteering:
             await self._record(GroupRecord(unusable=listed))
 
     async def add_rule(self, text: str) -> None:
-        """Give a rule to all unfinished targets. Agents at work get it now, which saves a follow-up."""
+        """Give a rule, an instruction for all agents, to the group's unfinished targets.
+
+        Running jobs get it at once, which saves a follow-up.
+        """
         await self._record_merges()
         group = await self.read()
         check_group(replace(group.spec, rules=tuple(dict.fromkeys((*group.spec.rules, text)))))
@@ -214,9 +227,10 @@ class GroupSteering:
                 await cancel(self.fleet, job.job_id, user_name(), reason)
 
     async def open_specs(self, restated: Container[str] = ()) -> list[JobSpec]:
-        """Return the jobs whose workers may be needed: the fleet may continue a target, or begin it again.
+        """Return the specs of the group's jobs that may still need workers, so that the caller starts these.
 
-        For the `restated` targets, the caller has the job that is wanted from now on.
+        That includes the jobs with which the fleet may continue a target, or begin it again. For a target in
+        `restated`, the spec that was wanted so far is left out, since the caller has the new one.
         """
         group, pulls = await self.read_with_pulls()
         specs = []

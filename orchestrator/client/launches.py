@@ -39,14 +39,20 @@ class Launch:
 
 
 class Launches:
-    """The launches of all servers on one fleet's directory."""
+    """Starts each job from a background process, and reads these processes' states from their log files.
+
+    The logs are in the fleet's directory, so all servers that use this directory see the same launches.
+    """
 
     def __init__(self, data: Path) -> None:
         self._data = data.absolute()
         self._processes: dict[Path, subprocess.Popen[bytes]] = {}
 
     def begin(self, job_id: str, spec: JobSpec, key: str) -> bool:
-        """Launch a job, and return whether that is the first time."""
+        """Start a background process that submits a job, unless one is running for `job_id`.
+
+        Return True if the job was not launched before, or if its last launch has failed.
+        """
         earlier = self.find(job_id)
         if earlier is not None and earlier.is_running:
             return False
@@ -68,7 +74,7 @@ class Launches:
         return earlier is None or earlier.failure is not None
 
     def find(self, job: str) -> Launch | None:
-        """Return the launch of the only job whose id begins so."""
+        """Return the launch of the job whose id begins with `job`; None unless exactly one matches."""
         logs = [log for log in (self._data / LOGS).glob("start-*.log") if log.name.startswith(f"start-{job}")]
         if not job or len(logs) != 1:
             return None

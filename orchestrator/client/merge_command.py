@@ -1,4 +1,4 @@
-"""`convoy pr merge` after its question: feeds the merge queue, and waits for it.
+"""Carries out `convoy pr merge` once the user has confirmed: queues the pull requests, and waits for them.
 
 1. Each listed pull request gets a wish on the log, which accepts the listed commit.
 2. The git worker orders them, has them tested, and reports the one that may be merged.
@@ -56,12 +56,12 @@ _OTHER_BASE = NotEnded("its base branch has changed since it was listed")
 
 
 class MergeFleet(PolledFleet, Protocol):
-    """The IO of the command. Its forges have the user's token."""
+    """What `convoy pr merge` reads from and writes to the fleet and the forges. It uses the user's token."""
 
     async def read_current(self, workspaces: Collection[str]) -> Mapping[str, PullRecord]: ...
 
     async def write_wishes(self, wishes: Mapping[str, MergeWish]) -> None:
-        """Write each wish to the log of the job with that id."""
+        """Write requests to merge pull requests to the topic `jobs`. The keys of `wishes` are job ids."""
         ...
 
     async def request_report(self, record: PullRecord) -> None: ...
@@ -98,7 +98,7 @@ class _AwaitedPull:
 
 
 class MergeCommand:
-    """One run of the command. A failure of one pull request stops no other."""
+    """One run of `convoy pr merge`. If one pull request fails, the others are still merged."""
 
     def __init__(
         self,
@@ -118,7 +118,10 @@ class MergeCommand:
         self._writing = asyncio.Lock()  # a renewal must not overtake a withdrawal
 
     async def run(self, pulls: Sequence[ListedPull]) -> None:
-        """Call `on_end` once for each pull request. Raise `Unavailable` if the fleet's logs are."""
+        """Queue pull requests for merging, merge each at its turn, and call `on_end` with each outcome.
+
+        Raise `Unavailable` if the fleet's topics can't be read or written.
+        """
         for listed in pulls:
             try:
                 await self._add(listed)

@@ -1,4 +1,4 @@
-"""Makes a job of the options of `convoy run`: of goals with the project's defaults, or of a job file."""
+"""Builds a job's spec from the options of `convoy run`, and either its goals or a job file."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import zip_longest
@@ -63,10 +63,11 @@ def make_job(
     confirm_issue: Callable[[IssueGoal], None] = refuse_issue,
     typed: Sequence[TypedText] = (),
 ) -> JobSpec:
-    """Return the job of goals for the repository around the folder `here`. It has no value of convoy.toml.
+    """Return the spec for `convoy run GOAL…` in the folder `here`. The fleet later fills in convoy.toml.
 
-    `confirm_issue` gets each issue of a stranger, and raises unless an agent may read it. If the user has
-    written the goals, `typed` has them again. Only then are the pictures attached that they name.
+    `confirm_issue` is called for each `--issue` whose author is not trusted, and raises unless an agent may
+    read it. If the user has written the goals, `typed` has them again. Only then are the pictures attached
+    that they name.
     """
     _check_names(options)
     if options.get("agent") in ((), []):
@@ -106,7 +107,10 @@ def accepted_issues(
     warn: Warn,
     confirm_issue: Callable[[IssueGoal], None],
 ) -> Iterator[IssueGoal]:
-    """Yield the issues that the options name. For `confirm_issue`, see `make_job`."""
+    """Read the issues of `--issue` from the forge, and yield each as a goal.
+
+    If an issue's author is not trusted, show its text and call `confirm_issue`, which raises to refuse it.
+    """
     if not (numbers := options.get("issue")):
         return
     remote = options.get("pr_remote", "")
@@ -127,7 +131,10 @@ def accepted_issues(
 def make_job_at(
     start: StartingPoint, defaults: JobDefaults, goal: str, options: JobOptions, position: int = 0
 ) -> JobSpec:
-    """Return the job of one goal for a repository that may have no clone here."""
+    """Return the complete spec of a job with one goal: `defaults`, overridden by the command's `options`.
+
+    The repository may have no clone here. If there are several agents, the goal's `position` chooses one.
+    """
     if (script := options.get("script")) and start.path.is_absolute():
         check_script_file(script, Path.cwd(), start.path)
     chosen = _over_defaults(defaults, options)
@@ -276,7 +283,11 @@ def with_attachments(
     by_goal: Sequence[tuple[Attachment, ...]],
     task_ids: Sequence[str] = (),
 ) -> JobSpec:
-    """Give each goal its files and its task's id. If the tasks are made later, all get all files."""
+    """Add attachments to a job's spec: `shared` for all agents, and `by_goal[i]` for the agent of goal i.
+
+    `task_ids[i]` becomes the id of that goal's task. If a planner or a finder makes the tasks later, all
+    agents get all files.
+    """
     if spec.plans_goals or spec.until:
         return replace(spec, attachments=joined(shared, *by_goal))
     details = (GoalDetails(id=name or "", attachments=own) for own, name in zip_longest(by_goal, task_ids))
@@ -294,7 +305,10 @@ def issue_task_id(issue: int) -> str:
 
 
 def closing_issues(spec: JobSpec, issues: Sequence[int]) -> JobSpec:
-    """Link these issues to their tasks. If the tasks are still to be planned, link the whole job."""
+    """Record in a job's spec the issues that its pull request closes, each with the task that resolves it.
+
+    If a planner is still to make the tasks, the issues are linked to the whole job.
+    """
     if spec.pull_request is None:
         return spec
     closes = (

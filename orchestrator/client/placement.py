@@ -1,7 +1,7 @@
 """Decides whether a job names the user's clone by its path, or by the URL of its remote.
 
-It keeps the path unless a worker that would need it reports that it can't read it, or may not, or unless
-only the remote has a pool.
+The path is the default. The URL is used if a worker that the job needs can't or may not read the path, or if
+only the URL has a pool of workers.
 """
 
 import asyncio
@@ -37,7 +37,9 @@ Ask = Callable[[Sequence[str], ReachQuestion], Sequence[ReachAnswer]]
 
 
 def place_job(spec: JobSpec, settings: Settings, on_note: Callable[[str], None]) -> JobSpec:
-    """Return a job with its repository as the fleet reaches it, and name the commits that it will not see.
+    """Replace the path of a job's clone with the URL of its remote, if a deployed fleet needs that.
+
+    Warn of the unpushed commits that the job will then not see.
 
     Raises:
         BadInput: the fleet needs the remote, and that is not allowed, or lacks the job's start.
@@ -86,7 +88,7 @@ def _place(spec: JobSpec, settings: Settings, on_note: Callable[[str], None]) ->
 
 
 def needs_url_for_pool(clone: Clone | None, places: AllowedPlaces, pools: PoolMap) -> bool:
-    """Return whether a job would miss its repository's pool if it named the clone by its path."""
+    """Return whether CONVOY_POOLS assigns a pool of workers to a clone's URL, but none to its path."""
     if clone is None or not pools.rules or pools.pool_of(str(clone.root)):
         return False
     return any(pools.pool_of(url) for url in clone.spellings(places.servers) if places.allows(url))

@@ -1,4 +1,4 @@
-"""Waits on the records of pull requests. Only a git worker asks the forge."""
+"""Waits for the CI of pull requests by polling their records in Redis. Only a git worker calls the forge."""
 
 import asyncio
 import time
@@ -25,7 +25,7 @@ _PASSED = (PullOutcome.GREEN, PullOutcome.MERGED)
 
 
 class PullPatience:
-    """The time limits of one wait."""
+    """Ends a command's wait for pull requests if no git worker polls them, or their state stays unknown."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
@@ -53,7 +53,7 @@ class PullPatience:
 
 @dataclass(frozen=True, slots=True)
 class CiState:
-    """What the record of a pull request means for somebody who waits for its CI."""
+    """Whether a pull request's CI is still awaited or has passed, according to the pull request's record."""
 
     record: PullRecord
     is_stale: bool = False
@@ -65,7 +65,7 @@ class CiState:
 
     @property
     def is_kept(self) -> bool:
-        """Whether the fleet has to look after the pull request."""
+        """Whether the pull request is open and has a lasting upkeep, so that the fleet keeps polling it."""
         record = self.record
         is_open = record.link.number > 0 and not record.report.stage.has_ended
         return is_open and any(upkeep.is_lasting for upkeep in record.open_upkeeps)
@@ -92,12 +92,17 @@ async def read_ci(fleet: Fleet, job: JobState) -> CiState | None:
 
 
 async def read_polled(fleet: Fleet, workspaces: Collection[str]) -> tuple[Mapping[str, PullRecord], bool]:
-    """Return some records, and whether a git worker polls. A Redis that is being refilled lacks some."""
+    """Return the pull request records of some workspaces, and whether a git worker polls the forge.
+
+    Some records are missing while Redis is being refilled from Kafka.
+    """
     return await fleet.jobs().pull_requests(workspaces), await has_poller(fleet)
 
 
 async def follow_ci(control: JobControl, fleet: Fleet, state: CiState) -> AsyncGenerator[CiState]:
-    """Yield the state after each poll, until it no longer waits. A local fleet works meanwhile.
+    """Poll a pull request's record and yield its state each time, until its CI is no longer awaited.
+
+    A local fleet is kept running meanwhile.
 
     Raises:
         Unavailable: as `PullPatience.check`.

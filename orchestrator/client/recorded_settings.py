@@ -11,7 +11,10 @@ from codeconvoy.schemas.options.table import option_of
 
 
 async def read_recorded(fleet: Fleet, job_id: str, submitted: JobSpec) -> JobSpec | None:
-    """Return a job that was just submitted with its settings; None if they are not known yet."""
+    """Return a submitted job's spec with the settings that the git worker has read from convoy.toml.
+
+    Return None if the git worker has not recorded them in time.
+    """
     imported = await wait_for_import(fleet, job_id)
     if imported is None or imported.settings is None:
         return None
@@ -19,7 +22,10 @@ async def read_recorded(fleet: Fleet, job_id: str, submitted: JobSpec) -> JobSpe
 
 
 def describe_differences(expected: JobSpec, recorded: JobSpec) -> str:
-    """Return a note on the settings that the user's own file does not have; empty if there are none."""
+    """Return a note on the settings in which the fleet's job differs from the user's own convoy.toml.
+
+    The note is empty if they don't differ.
+    """
     if differences := ", ".join(_differences(expected, recorded)):
         return f"Note: the job's convoy.toml differs from yours: {differences}"
     return ""

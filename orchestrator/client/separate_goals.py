@@ -1,4 +1,4 @@
-"""Makes a ticket of each goal of a command, and finds the group for them."""
+"""Gives each goal of one `convoy run` its own job and pull request, as the tickets of one group."""
 
 import dataclasses
 import os
@@ -45,7 +45,10 @@ def _readable_id(text: str, *identity: str) -> str:
 
 
 def plan_tickets(planner: TargetPlanner, folder: Path, goals: Iterable[SeparateGoal]) -> dict[str, Preview]:
-    """Return a job for each goal, by its key. Several agents share them, as they do in one job."""
+    """Plan a job of its own for each goal, and return the jobs by ticket key.
+
+    If several agents are named, the goals are assigned to them in turn, as within one job.
+    """
     jobs = {}
     for number, goal in enumerate(goals):
         own = dataclasses.replace(planner, goal=goal.text, attachments=goal.attachments, position=number)
@@ -66,7 +69,7 @@ def in_group(job: Preview, group: GroupSpec) -> Preview:
 
 
 class EarlierTicket(NamedTuple):
-    """The place in which an earlier command, or the intake, has put a goal."""
+    """The group and the repository of an existing ticket for the same goal or issue."""
 
     group: str
     repository: str
@@ -75,7 +78,11 @@ class EarlierTicket(NamedTuple):
 async def find_earlier(
     jobs: Jobs, wanted: Mapping[str, Preview], group: str, cache: Path
 ) -> dict[str, EarlierTicket]:
-    """Return the tickets that exist, from any clone, by key. Without a `group`, search all of the owner's."""
+    """Find the tickets that already exist for the `wanted` jobs, and return them by ticket key.
+
+    A ticket counts even if it was started from another clone. Without a `group`, search all the owner's
+    groups.
+    """
     earlier = {}
     for key, job in wanted.items():
         for job_id in await jobs.find([by_ticket(job.spec.owner, key, group)]):
@@ -87,7 +94,10 @@ async def find_earlier(
 
 
 def default_name(specs: Sequence[JobSpec], earlier: Iterable[EarlierTicket]) -> str:
-    """Return a name such as `shop-3f9a1c`. A command that repeats a goal continues that goal's group."""
+    """Return a name for the group of these tickets, such as `shop-3f9a1c`.
+
+    If a goal already has a ticket in a group with such a name, return that name, so that the group continues.
+    """
     target = specs[0].target
     name = _readable_id(os.path.basename(target), target, *sorted(spec.ticket for spec in specs))
     derived = re.compile(name.rpartition("-")[0] + "-[0-9a-f]{6}")
@@ -95,7 +105,10 @@ def default_name(specs: Sequence[JobSpec], earlier: Iterable[EarlierTicket]) -> 
 
 
 def check_repeat(group: JobGroup, keys: Collection[str], options: Mapping[str, str]) -> list[str]:
-    """Return how a command differs from its group's last one. Raise `BadInput` if it can't apply."""
+    """Return a line for each option in which a repeated command differs from its group's last one.
+
+    Raise `BadInput` if the group was made by another kind of command, or can't take the new options.
+    """
     if group.command is None and all(member.ticket in keys for member in group.members):
         return []  # the first command was interrupted
     if group.command is None or SEPARATE not in group.command.options:

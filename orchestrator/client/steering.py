@@ -323,13 +323,20 @@ class Steering:
         )
 
     async def cancel(self, wanted: str | None, reason: str = "") -> JobState | Stopped:
-        """Stop a task, and wait for that. Or ask a job to end, and return it as it was."""
+        """Stop a task and wait until it has stopped, or ask a job to end. `wanted` is the id of either.
+
+        For a job, return its state from before the request.
+        """
         return (await self.cancel_with_upkeep(wanted, reason, waits=True))[0]
 
     async def cancel_with_upkeep(
         self, wanted: str | None, reason: str, *, waits: bool
     ) -> tuple[JobState | Stopped, bool]:
-        """Do what `cancel` does. Also return whether that has ended an upkeep, or dropped a target."""
+        """Cancel a job or stop a task, as `cancel` does, and also return a flag.
+
+        The flag is True if this has ended the upkeep of the job's pull request, or dropped its target from a
+        group.
+        """
         await require_started_job(self.fleet.jobs(), wanted)
         job, state = await find_job_or_task(self.fleet.jobs(), wanted)
         if state is not None:
@@ -349,7 +356,7 @@ class Steering:
         return job, bool(records)
 
     async def withdraw(self, job_id: str, reason: str) -> None:
-        """End a job that another will replace. The upkeep of its pull request goes on."""
+        """Cancel a job that another will replace, and wait for its end. Its pull request's upkeep goes on."""
         await cancel(self.fleet, job_id, user_name(), reason)
         await self.wait_for_end(job_id)
 
@@ -379,13 +386,13 @@ class Steering:
         return await undo(self.fleet, job, tuple(paths), state, keeps_drop=keeps_drop)
 
     async def put_first(self, wanted: str) -> None:
-        """Let the next update carry a goal before the others."""
+        """Record that the next update is to put the commits of the goal `wanted` before the other goals'."""
         job, state = await find_job_or_task(self.fleet.jobs(), wanted)
         if state is not None:
             await put_first(self.fleet, job, state)
 
     async def keep(self, wanted: str) -> None:
-        """Withdraw the drop of a goal that other work needs."""
+        """Restore the goal `wanted`, which the user has dropped, after other work turned out to need it."""
         job, state = await find_job_or_task(self.fleet.jobs(), wanted)
         if state is not None:
             await take_back_drop(self.fleet, job, state)

@@ -28,7 +28,10 @@ from codeconvoy.schemas.parts.agent_choice import AgentWish
 
 @dataclass(slots=True)
 class Switching:
-    """The choices of one command: first for the tasks of a running job, and then for a new job."""
+    """Applies the `--agent`, `--model` and `--effort` of one `convoy retry` or `convoy tell`.
+
+    `switch_running` changes the tasks of a running job, and `complete` changes the new job, if there is one.
+    """
 
     fleet: Fleet
     settings: Settings
@@ -38,7 +41,7 @@ class Switching:
     """The agents that have got a goal of the running job."""
 
     async def switch_running(self, job: JobState, goal: TaskState | None) -> None:
-        """Choose for one goal of a running job, or else for all its open goals."""
+        """Move a running job's `goal`, or else all its open goals, to the chosen agent, model and effort."""
         if job.spec is None or job.ended or job.ends_as or (goal and not takes_messages(job)):
             return
         states = [goal] if goal else [state for state in job.tasks.values() if state.status.is_open]
@@ -63,7 +66,11 @@ class Switching:
             self.on_note(f"Goal {task.goal_id[:SHORT_ID]} goes on with {choice}")
 
     async def complete(self, continuation: Continuation) -> Continuation:
-        """Return the continuation with the choices for its new job, or with the roles that need workers."""
+        """Return `continuation` with the chosen agent, model and effort in its new job.
+
+        If there is no new job, add the agents that `switch_running` has chosen to the running job's roles, so
+        that the caller starts their workers.
+        """
         if (spec := continuation.successor) is not None:
             chosen = (await self._chooser(spec)).successor()
             earlier = {str(spec.choice_of(task)) for task in spec.tasks}

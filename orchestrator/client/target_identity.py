@@ -14,7 +14,11 @@ from codeconvoy.workers.git.source import Remote, locate, open_source
 
 
 def identify(spec: JobSpec, wanted: PullRequestSpec | None, cache: Path) -> str:
-    """Return the `target` that a job has with these settings of a pull request. No server is asked."""
+    """Return the name by which a group recognises a job's repository and folder, in any clone or spelling.
+
+    It is the canonical name of the remote for a URL, or if `wanted` asks for a pull request. Otherwise it is
+    the path of the git directory. The job's folder is appended. No server is asked.
+    """
     try:
         repository = _repository_of(spec, wanted, cache)
     except ValueError as error:
@@ -35,9 +39,10 @@ def _repository_of(spec: JobSpec, wanted: PullRequestSpec | None, cache: Path) -
 
 
 def identities_of(spec: JobSpec, wanted: PullRequestSpec | None, cache: Path) -> set[str]:
-    """Return each `target` by which a later command, which asks for `wanted`, can mean an earlier job.
+    """Return the names, as `identify` makes them, under which a later command can find an earlier job.
 
-    The job may have no `target`, or one from before `--pr` was added.
+    `wanted` is the later command's pull request. The name that the job has stored is not enough: it may have
+    none, or one from before `--pr` was added.
     """
     identities = {spec.target} - {""}
     with suppress(ConvoyError, OSError):  # its clone may be gone, or on another machine

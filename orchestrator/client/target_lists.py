@@ -20,9 +20,10 @@ _AFTER_TARGET = re.compile(r"\t|\s#")
 
 
 def list_targets(arguments: Iterable[str], warn: Warn) -> dict[str, str]:
-    """Return URLs and absolute folders, each with a sentence on how it was read if that may surprise.
+    """Return the targets that the arguments of `--each` name, as URLs and absolute folders.
 
-    `@FILE` lists targets, with paths from its own folder.
+    Each maps to an empty text, or to a sentence if its reading may surprise, as when `acme/shop` is taken for
+    a URL. The argument `@FILE` names a list of targets, whose paths start from that file's folder.
     """
     targets: dict[str, str] = {}
     for argument in arguments:

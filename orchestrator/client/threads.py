@@ -1,4 +1,4 @@
-"""Runs blocking work that may start a fleet beside an event loop."""
+"""Lets async code use a blocking context manager, such as one that starts a fleet, through a thread."""
 
 import asyncio
 import threading

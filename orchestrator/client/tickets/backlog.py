@@ -26,14 +26,20 @@ from codeconvoy.schemas.ticket.seen import TicketMerging, TicketRecord
 
 @dataclass(frozen=True)
 class TicketBacklog:
-    """A group's working set, and the finished tickets that were asked for."""
+    """A group's tickets at one moment: its working set, and the finished tickets that were asked for.
+
+    Finished tickets leave the working set, so that reading a group does not get slower as they add up.
+    """
 
     group: JobGroup | None = None
     pulls: Mapping[str, PullRecord] = field(default_factory=dict)
 
     @cached_property
     def records(self) -> dict[str, TicketRecord]:
-        """The targets by the names of their issues, without the words of their agents."""
+        """The record of each ticket, by the name of its issue, such as `acme/shop#12`.
+
+        The records lack the goal and the agent's question and answer, which `TicketLog.with_words` adds.
+        """
         if self.group is None:
             return {}
         records = {}
@@ -55,7 +61,7 @@ class TicketBacklog:
         return records
 
     def is_busy(self, now: int) -> bool:
-        """Return whether a ticket will change without a person."""
+        """Return whether a ticket will go on without a person: its job, CI or merge queue is at work."""
         is_pull_busy = any(awaits_ci(pull, now) or awaits_queue(pull, now) for pull in self.pulls.values())
         return is_pull_busy or any(record.step.is_busy for record in self.records.values())
 
@@ -87,22 +93,25 @@ def _choose_merging(pull: PullRecord) -> TicketMerging:
 
 
 class TicketLog(Protocol):
-    """The IO on the side of the fleet."""
+    """How `convoy tickets` reads its group's tickets from the fleet, and gets the lock to change them."""
 
     def locked(self) -> AbstractAsyncContextManager[TicketWriter]:
-        """Wait until no other intake polls for the group, and keep the others out."""
+        """Take the lock that lets one `convoy tickets` poll for the group at a time, and yield the writer."""
         ...
 
     async def read(self, numbers: Collection[int]) -> TicketBacklog:
-        """Return the working set and the tickets with these numbers, with all that is on the log by now."""
+        """Return the group's current tickets, and the finished ones with these issue numbers.
+
+        The result includes everything that was written to Kafka before this call.
+        """
         ...
 
     async def read_erased(self, issues: Collection[str]) -> Mapping[str, IssueProgress]:
-        """Return how far the group's erased jobs have followed each of these issues, if there were any."""
+        """Return the last handled label event and comment of each of these issues whose jobs were deleted."""
         ...
 
     async def with_words(self, record: TicketRecord) -> TicketRecord:
-        """Add the parts that only the state of a job has."""
+        """Return a ticket's record with its goal, and its agent's question and answer, read from its job."""
         ...
 
     async def explain_failure(self, record: TicketRecord) -> str:
@@ -114,17 +123,20 @@ class TicketWriter(Protocol):
     """Changes the tickets, while the intake holds the lock."""
 
     async def confirm_lock(self) -> None:
-        """Raise if the lock was lost."""
+        """Raise if this process has lost the group's lock, which keeps other `convoy tickets` out."""
         ...
 
     async def start(self, issue: TicketIssue, goal: IssueGoal) -> None:
-        """Submit a ticket's job, unless this addition of the label has one."""
+        """Submit the job for a labelled issue, unless a job was submitted for the same label event."""
         ...
 
     async def brief(self, record: TicketRecord, source: NewsSource) -> None:
-        """Give the news of its issue to a job that has not started yet."""
+        """Send the new comments and edits of a ticket's issue as a rule to its job, which has not started."""
         ...
 
     async def apply(self, record: TicketRecord, action: TargetAction, source: NewsSource) -> None:
-        """Carry out an action. Raise `BadInput` if it is impossible."""
+        """Carry out an action on a ticket, such as a retry, a drop or a message to its agent.
+
+        Raise `BadInput` if the action is impossible.
+        """
         ...

@@ -1,4 +1,4 @@
-"""The repositories that an intake has open: its own, and those of blockers."""
+"""Keeps a forge client for each repository that `convoy tickets` polls, or that has a blocking issue."""
 
 from contextlib import AsyncExitStack
 from typing import Any
@@ -14,7 +14,7 @@ _CACHED_ANSWERS = 2_000
 
 
 class OpenForges(AsyncExitStack):
-    """Opens each repository of one host at its first use."""
+    """Opens a forge client for each repository of one host at its first use, and closes all at the end."""
 
     def __init__(self, host: ForgeHost) -> None:
         super().__init__()

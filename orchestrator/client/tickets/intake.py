@@ -160,7 +160,7 @@ class Intake:
 
 
 class _Poll:
-    """One pass over all issues. Without a `writer`, it only names the first action of each."""
+    """One pass over all issues. Without a `writer`, it only reports each issue's first action."""
 
     def __init__(self, intake: Intake, writer: TicketWriter | None) -> None:
         self._intake = intake

@@ -32,7 +32,7 @@ _OWNER_AND_NAME = re.compile(r"\w[\w.-]*(?:/[\w.-]+)+", re.ASCII)
 
 @dataclass(frozen=True, slots=True)
 class TicketPlan:
-    """The part of a command that all its tickets share."""
+    """What all tickets of one `convoy tickets` share: owner, group, and a job template per repository."""
 
     owner: str
     group: GroupSpec
@@ -46,14 +46,17 @@ class TicketPlan:
         return [name for name, preview in self.previews.items() if (ci := ci_of(preview.spec)) and ci.merge]
 
     def wanted_specs(self, group: JobGroup) -> dict[str, JobSpec]:
-        """Return the command's job for each ticket of its repositories, by target."""
+        """Return the job template for each ticket whose repository this command polls, by target."""
         repositories = {job.target: split_name(job.issue.name)[0] for job in group.members if job.issue}
         return {
             target: self.previews[name].spec for target, name in repositories.items() if name in self.previews
         }
 
     def job_of(self, issue: TicketIssue, goal: IssueGoal) -> JobSpec:
-        """Return a ticket's job. Its workspace follows from the issue and the label's addition."""
+        """Return the job for a labelled issue: the repository's template, with the issue as its goal.
+
+        The name of its workspace is derived from the issue and the label event.
+        """
         repository, number = split_name(issue.name)
         spec = self.previews[repository].submitted
         assert spec.pull_request is not None, "each ticket gets one"
@@ -78,7 +81,10 @@ def plan_intake(
     *,
     is_dry_run: bool,
 ) -> TicketPlan:
-    """Raise `BadInput` now for a repository in which every ticket would fail."""
+    """Check each repository of `convoy tickets` at startup, and return the job templates for its tickets.
+
+    Raise `BadInput` now for a repository in which every ticket would fail.
+    """
     owner = options.get("owner") or current_owner()
     urls = [_url_of(repository) for repository in repositories]
     host = None

@@ -54,11 +54,11 @@ def account_named(name: str, settings: Settings, environment: Mapping[str, str])
 
 
 def default_account(role: Role, settings: Settings, environment: Mapping[str, str]) -> Account | None:
-    """Return the account of a role's first provider if its options name none; None if it calls no model.
+    """Return the model server and the key that a role uses if its options name none.
 
-    1. A role that calls a vendor's API itself gets that vendor's account.
-    2. An agent with a preset gets the account of its program.
-    3. Any other agent gets OpenAI's account, if it names a key.
+    Only the role's first provider counts. A role that calls a vendor's API itself gets that vendor's account.
+    A coding agent with a preset gets the account of its program. Any other coding agent gets OpenAI's
+    account, if it has the option `key`. All other roles call no model, and get None.
     """
     is_agent = role.provider == CODING_AGENT
     if role.provider in _URL_VARIABLES:
@@ -107,7 +107,7 @@ def _chooses_other(role: Role, account: Account) -> bool:
 
 
 def with_accounts(role: Role, settings: Settings, environment: Mapping[str, str]) -> Role:
-    """Return a role whose providers name their server and their key in their options."""
+    """Return a role with the options `base_url` and `key` of each provider filled in from the environment."""
     providers = [
         (variant, default_account(variant, settings, environment)) for _, variant in role.by_provider()
     ]

@@ -1,4 +1,4 @@
-"""Describes a running worker in Redis, where `presence` reads it."""
+"""Announces a running worker in Redis, with its model servers and its slots. `presence` reads that."""
 
 import asyncio
 from contextlib import suppress
@@ -35,7 +35,11 @@ def presence_of(role: Role) -> Presence:
 
 
 def assumed_prices(role: Role, model: str) -> tuple[str, ...]:
-    """Return the price that is assumed for the model which a job or a role has named for a coding agent."""
+    """Return a sentence on the price that the budget assumes for a coding agent's model, if none is known.
+
+    `model` is the job's choice; if it is empty, the role's model counts. Return nothing if no price is
+    assumed.
+    """
     called = model_of(role)
     model = model or role.model
     if called is role or not model:

@@ -64,7 +64,7 @@ class DayCosts:
 
 
 class FleetCeilings(CeilingSource):
-    """One process's view of the ceilings and of the day's costs."""
+    """Reads the operator's cost limits from Redis, and today's costs from the topic `jobs`."""
 
     def __init__(self, fleet: Fleet) -> None:
         self._fleet = fleet
@@ -84,13 +84,17 @@ class FleetCeilings(CeilingSource):
         return self._fleet.now()
 
     async def publish(self) -> bool:
-        """Make this process's ceilings those of the fleet. Return whether they replace other ones."""
+        """Write this process's cost limits to Redis for all workers. Return whether they replace others."""
         own = msgspec.json.encode(self._fleet.settings.ceilings)
         return await self._fleet.redis.getset(self._key, own) not in (None, own)  # SET … GET needs Redis 6.2
 
     @override
     async def ceilings(self, *, are_needed: bool) -> Ceilings:
-        """Return the orchestrator's ceilings, with this process's own for each that it has not set."""
+        """Return the cost limits that the orchestrator has published; for any that it has not set, our own.
+
+        If it has published nothing yet, raise `CeilingReached` if they `are_needed`, or else return this
+        process's.
+        """
         clock = asyncio.get_running_loop().time
         if clock() - self._read_at >= REFRESH_SECONDS or (are_needed and self._published is None):
             with suppress(RedisError, OSError):

@@ -17,7 +17,7 @@ SOURCE = "client"
 
 
 async def write(fleet: Fleet, outputs: Sequence[Outgoing]) -> None:
-    """Write records as a client.
+    """Write records to Kafka through a producer that is opened for this one call.
 
     Raises:
         Unavailable: the broker can't be reached.
@@ -32,7 +32,10 @@ async def write(fleet: Fleet, outputs: Sequence[Outgoing]) -> None:
 
 
 async def write_fact(fleet: Fleet, job_id: str, payload: FactPayload, nonce: str | None = None) -> None:
-    """Write a fact. Calls with the same `nonce` write the same fact; without one, each writes a new fact."""
+    """Write a fact about a job to the topic `jobs`.
+
+    Calls with the same `nonce` write the same fact id. Without a nonce, each call writes a new fact.
+    """
     if nonce is None:
         nonce = uuid.uuid4().hex
     fact_id = ids.derived("fact", job_id, type(payload).__name__, nonce)
@@ -61,13 +64,13 @@ def current_owner() -> str:
 
 
 def current_audience() -> Audience:
-    """Return the readers of this process's advice."""
+    """Return who reads the commands that this process suggests: the owner, in a terminal or a container."""
     medium = Medium.CONTAINER if os.environ.get(PREFIX_VARIABLE) else Medium.TERMINAL
     return Audience(medium, current_owner())
 
 
 async def write_workspace_fact(fleet: Fleet, workspace: str, payload: ProposalPayload) -> None:
-    """Write a record that belongs to no round, and wait until the next command would see it."""
+    """Write a record about a workspace, not a task, to `proposals`, and wait until the projection has it."""
     record = ProposalRecord(
         workspace=workspace,
         job_id="",

@@ -146,7 +146,10 @@ class Fleet:
         return {at.partition for at, end in ends.items() if end}
 
     def workspaces(self, reader: Reader | None = None) -> StoredWorkspaces:
-        """Return the reader of workspaces. A given `reader` is the caller's to close."""
+        """Return the object that reads the workspaces' states, changes and files from Redis and Kafka.
+
+        If the caller passes a Kafka `reader`, the caller has to close it.
+        """
         log = RecordReader(reader or self._shared_reader(), self.codec, self.topics)
         contents = Contents(log, self._blobs())
         return StoredWorkspaces(
@@ -254,7 +257,7 @@ def wrong_partitions(topics: Topics, counts: Mapping[str, int]) -> BadInput | No
 
 
 class JobLogClient:
-    """A lasting reader and writer of the log of jobs. Each of its clients is opened at its first use."""
+    """A base class for code that reads and writes the topic `jobs`. Each client opens at first use."""
 
     def __init__(self, fleet: Fleet, source: str) -> None:
         self._fleet = fleet

@@ -36,7 +36,10 @@ def own_version() -> FleetVersion:
 
 
 def mismatch(own: FleetVersion, fleet: FleetVersion | None, *, may_be_newer: bool = False) -> BadInput | None:
-    """Return the error for an installation that can't work with the fleet."""
+    """Return the error to raise if this installation's version can't work with the fleet's; else None.
+
+    An older installation never can. A newer one can if it `may_be_newer`.
+    """
     if fleet is None:
         return None
     reason = f"the fleet runs codeconvoy {fleet.version}, and this is {own.version}"

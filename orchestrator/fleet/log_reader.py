@@ -46,13 +46,16 @@ class LogReader:
         self._marks = ForgetMarks(topics.dead_letters)
 
     async def marks(self) -> ForgetMarks:
-        """Return the marks of `convoy forget` up to now. `records` ignores them: spent money still counts."""
+        """Read the markers of `convoy forget` so far, which list the jobs and workspaces to hide.
+
+        `records` ignores these markers, since the money that a forgotten job has spent still counts.
+        """
         at = self._marks.at
         await self._marks.read_up_to((await self._reader.ends([at]))[at], self.reread)
         return self._marks
 
     async def ends(self, topic: str) -> Mapping[int, int]:
-        """Return the offset after the last one, of each partition.
+        """Return the high watermark of each partition of a topic, by partition number.
 
         Raises:
             Unavailable: the broker can't be reached.
@@ -72,7 +75,7 @@ class LogReader:
         return read_range(self._reader, at, start, end, self._progress)
 
     def reread(self, at: TopicPartition, start: int, end: int) -> AsyncIterator[Record]:
-        """Do what `records` does, without counting it as progress."""
+        """Yield a partition's records with start <= offset < end, without calling the progress callback."""
         return read_range(self._reader, at, start, end)
 
     async def of_key[R: (ProposalRecord, Event, JobFact)](
@@ -112,6 +115,6 @@ class LogReader:
 
 
 def reader_of(fleet: Fleet) -> LogReader:
-    """Return the logs of a fleet; the bus closes its reader."""
+    """Return a `LogReader` for a fleet's topics. Its Kafka reader is closed with the fleet's bus."""
     skipped = partial(skipped_points, fleet.bus, fleet.topics.dead_letters)
     return LogReader(fleet.bus.reader(), fleet.codec, fleet.topics, skipped=skipped)

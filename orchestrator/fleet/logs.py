@@ -55,7 +55,7 @@ def _name_component(record: logging.LogRecord) -> bool:
 
 
 class Discreet(logging.Formatter):
-    """Writes a record, its traceback included, without secrets."""
+    """A log formatter that redacts secrets from each line, and from its traceback."""
 
     def __init__(self, redact: Redact, form: str = FORMAT) -> None:
         super().__init__(form, defaults={"component": "convoy"})
@@ -67,8 +67,11 @@ class Discreet(logging.Formatter):
 
 
 def log_to_stderr(level: str, redact: Redact, traced: logging.Filter | None = None) -> None:
-    """Log lines from this level on to stderr, and what ends a thread; the lines of clients that repeat
-    themselves without repetitions. `traced` gives each record its `trace`, which ends its line."""
+    """Set up logging to stderr from `level` on, without secrets.
+
+    An exception that ends a thread is logged too. Repeated lines of the Kafka client and the span exporter
+    are suppressed. The filter `traced` gives each record its `trace`, which ends its line.
+    """
     handler = logging.StreamHandler(sys.stderr)
     line_format = FORMAT if traced is None else TRACED_FORMAT
     handler.setFormatter(Discreet(redact, line_format))

@@ -11,7 +11,9 @@ _FILE = "migrated.json"
 
 
 def migrated_prefixes(data: Path, kafka: str) -> dict[str, str]:
-    """Return the new prefix of each old one. `kafka` is the setting: empty for a local broker.
+    """Return the topic prefix to which `convoy migrate` has copied each old prefix, from `migrated.json`.
+
+    `data` is the fleet's directory. `kafka` is the value of CONVOY_KAFKA: empty for a local broker.
 
     Raises:
         BadInput: the file that lists them is damaged.

@@ -1,4 +1,7 @@
-"""The list of places at which a project has been with its fleet. `moved_project` explains its use."""
+"""Lists the paths that a project's folder has had, so that its fleet still works after a move or a copy.
+
+The list is the file `.convoy/places`. `moved_project` explains its use.
+"""
 
 import json
 import os
@@ -12,14 +15,17 @@ _FILE = "places"
 
 
 def read_places(data: Path) -> list[Path]:
-    """Return the places, the oldest first and the present one last. A fleet outside a project has none."""
+    """Return the paths that the project around the fleet's directory `data` has had, the present one last.
+
+    A fleet whose directory is not a project's `.convoy` has none.
+    """
     if (data := data.resolve()).name != DATA_NAME:
         return []
     return [*(_listed_places(data) or _place_of_broker(data)), data.parent]
 
 
 def record_place(data: Path) -> bool:
-    """Add the present place to the list. Return whether it is another one than the last."""
+    """Append the project's present path to `.convoy/places`. Return whether it was moved or copied."""
     places = read_places(data)
     if places and _listed_places(data)[-1:] != places[-1:]:
         # `convoy clean` must work on a full disk.

@@ -21,7 +21,7 @@ async def has_poller(fleet: Fleet) -> bool:
 
 
 async def mark_polled(fleet: Fleet, host: str, since: int) -> None:
-    """Store the time since which each open pull request on a host has been visited."""
+    """Record in Redis that every open pull request on a forge's `host` was polled at or after `since`."""
     await fleet.redis.set(f"{lease_key(fleet)}:{host}", since, ex=_KEEP_SECONDS)
 
 

@@ -1,4 +1,7 @@
-"""The pools that apply to a fleet. The orchestrator publishes its map, since commands lack the setting."""
+"""Shares CONVOY_POOLS, which maps repositories to pools of workers, through Redis.
+
+The orchestrator publishes its value, since commands lack the setting.
+"""
 
 import asyncio
 from contextlib import suppress
@@ -19,7 +22,7 @@ PUBLISH_SECONDS = 5.0
 
 
 async def publish_pools(fleet: Fleet) -> None:
-    """Publish this process's map until cancelled. Redis may lose it at any time."""
+    """Write this process's CONVOY_POOLS to Redis again and again, since Redis may lose it."""
     encoded = msgspec.json.encode(fleet.settings.pools)
     while True:
         with suppress(RedisError, OSError):  # while Redis is unavailable, the key can't be read either
@@ -28,7 +31,7 @@ async def publish_pools(fleet: Fleet) -> None:
 
 
 async def read_pools(redis: Redis, prefix: str, own: PoolMap) -> PoolMap:
-    """Return the orchestrator's map, or this process's own while Redis has none."""
+    """Return the orchestrator's map of repositories to pools from Redis, or `own` if Redis has none."""
     if raw := await redis.get(_key(prefix)):
         return decoding.from_json(raw, type=PoolMap)
     return own
@@ -52,7 +55,7 @@ async def current_pool(fleet: Fleet, repository: str) -> str:
 
 
 async def workspace_pool(fleet: Fleet, workspace: str) -> str:
-    """Return the pool that gets a workspace's tasks which belong to no open job."""
+    """Return the pool of a workspace's repository, for tasks outside an open job; empty if it has none."""
     pools = await fleet_pools(fleet)
     if pools.rules and (view := await fleet.workspaces().view(workspace)):
         return pools.pool_of(view.base.repository)

@@ -29,7 +29,7 @@ _DIGEST_CHARS = 4
 
 
 class Presence(msgspec.Struct, frozen=True):
-    """A worker's announcement of its role."""
+    """What a running worker publishes in Redis: model servers, assumed prices, and shared files' digests."""
 
     servers: tuple[str, ...] = ()
     """The servers of the role, in the order in which they are asked."""

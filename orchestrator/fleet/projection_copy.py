@@ -41,7 +41,10 @@ _OWNER = "copy"
 
 
 class NotCopied(Exception):
-    """Only a running fleet has the answer. It is no `Unavailable`, after which views show what they have."""
+    """The saved copy of a stopped fleet's state can't answer this call, so the fleet has to be started.
+
+    This is not an `Unavailable`, since views catch that, and go on to show what they have.
+    """
 
 
 class LogTail(msgspec.Struct, frozen=True):
@@ -53,7 +56,10 @@ class LogTail(msgspec.Struct, frozen=True):
 
 
 class ProjectionCopy:
-    """Reads a copy. Every call raises NotCopied if its part is missing or damaged."""
+    """Reads the zip file with a stopped fleet's states and latest records.
+
+    Every method raises `NotCopied` if the part that it needs is missing or damaged.
+    """
 
     def __init__(self, archive: ZipFile) -> None:
         self._archive = archive
@@ -109,7 +115,9 @@ async def projected_ends(fleet: Fleet, reader: Reader) -> Mapping[TopicPartition
 
 
 async def write_copy(fleet: Fleet, file: IO[bytes], stamp: str, stores: Iterable[str]) -> None:
-    """Write the copy of a fleet whose processes have ended.
+    """Write the states in Redis and the latest Kafka records to a zip file, after a fleet's processes end.
+
+    Commands can then read the stopped fleet from that file. `stamp` identifies what the copy was made from.
 
     Raises:
         NotCopied: the projection is not that of the whole logs.

@@ -11,7 +11,7 @@ from codeconvoy.workers.runtime.bus.protocol import Bus, Outgoing
 
 
 class Queues:
-    """The task queues of some roles in any pool, which may not exist yet."""
+    """Creates the Kafka topic for a role's tasks, in any pool, before the first task is written to it."""
 
     def __init__(self, bus: Bus, topics: Topics, roles: Sequence[str]) -> None:
         self._bus = bus

@@ -34,7 +34,7 @@ _RECONNECT_SECONDS = 2.0
 
 
 class ReachQuestion(msgspec.Struct, frozen=True, kw_only=True):
-    """A repository at a path, or at one of several URLs."""
+    """A client's question to workers: can you read the repository at this path, or at one of these URLs?"""
 
     path: str = ""
     stamp: int = 0
@@ -51,7 +51,10 @@ class ReachAnswer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def stamp_of(path: str) -> int:
-    """Return a number that is equal in all mounts of a repository, and differs between clones."""
+    """Return the modification time of a repository's git `config`, to recognise the clone on another machine.
+
+    It is equal in all mounts of one clone, and differs between clones.
+    """
     with (common_directory(Path(path)) / "config").open("rb") as file:  # opening renews the cache of NFS
         return os.fstat(file.fileno()).st_mtime_ns
 
@@ -74,7 +77,7 @@ def _can_read(repository: str, stamp: int) -> bool:
 
 
 class ReachChannel:
-    """The questions to a fleet's workers, with a channel for each role."""
+    """Asks workers whether they can read a repository, through one Redis pub/sub channel for each role."""
 
     def __init__(self, redis: Redis, prefix: str) -> None:
         self._redis = redis
@@ -82,12 +85,15 @@ class ReachChannel:
         self._stem = f"{prefix}:reach:{redis.connection_pool.connection_kwargs.get('db', 0)}"
 
     async def find_listener(self, roles: Sequence[str]) -> str | None:
-        """Return one of the roles whose worker would get a question now."""
+        """Return one of `roles` whose Redis channel has a subscribed worker now; None if there is none."""
         counts = await self._redis.pubsub_numsub(*map(self._name, roles))
         return next((role for role, (_, count) in zip(roles, counts, strict=True) if count), None)
 
     async def ask(self, roles: Sequence[str], question: ReachQuestion) -> list[ReachAnswer]:
-        """Return the answers that come in time. Workers of older versions don't listen, and give none."""
+        """Ask the workers of `roles` whether they can read a repository, and return the timely answers.
+
+        Workers of older versions don't subscribe, and give no answer.
+        """
         question = msgspec.structs.replace(question, reply_to=uuid.uuid4().hex)
         answers: list[ReachAnswer] = []
         async with self._redis.pubsub() as replies:
@@ -104,7 +110,10 @@ class ReachChannel:
         return answers
 
     async def serve(self, role: str, places: AllowedPlaces) -> None:
-        """Answer for a worker until cancelled. A slow git server delays no other question."""
+        """In a worker, answer clients' questions on whether it can read a repository, until cancelled.
+
+        Each question has a task of its own, so a slow git server delays no other question.
+        """
         async with asyncio.TaskGroup() as replies:
             while True:
                 with suppress(RedisError, OSError):  # without Redis, nobody can ask either

@@ -14,7 +14,10 @@ WAIT_SECONDS = 120.0
 
 @asynccontextmanager
 async def hold_lock(lock: Lock, on_wait: Callable[[], None], busy: Exception) -> AsyncIterator[Lock]:
-    """Hold a lock that expires after `LOCK_SECONDS`. Raise `busy` if another process keeps it."""
+    """Hold a Redis lock for the `with` block, and keep renewing it, since it expires after `LOCK_SECONDS`.
+
+    If another process has the lock, call `on_wait`, wait up to `WAIT_SECONDS`, and then raise `busy`.
+    """
     if not await lock.acquire(blocking=False):
         on_wait()
         if not await lock.acquire(blocking_timeout=WAIT_SECONDS):

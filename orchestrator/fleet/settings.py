@@ -389,7 +389,10 @@ class Settings(BaseSettings):
 
     @property
     def own_identity(self) -> IdentitySettings:
-        """The `identity` of a fleet that this command would start."""
+        """The git author and signing key of a local fleet that this command would start.
+
+        Such a fleet follows the user's own git settings.
+        """
         return dataclasses.replace(self.identity, follows_user=True)
 
     @property

@@ -39,7 +39,10 @@ class _StoppedFleet(Fleet):
 
 
 def stopped_fleet(copy: ProjectionCopy, settings: Settings, environment: Mapping[str, str]) -> Fleet:
-    """Return the fleet of a copy. It has nothing to close. Raises as `connect` does."""
+    """Return a read-only `Fleet` that answers from the saved copy of a stopped fleet, without Kafka or Redis.
+
+    It needs no closing. Raises as `connect` does.
+    """
     topics = Topics(settings.prefix, settings.partitions)
     roles = roles_of(settings)
     return _StoppedFleet(

@@ -1,11 +1,12 @@
 """Sends spans to an OpenTelemetry collector, if the settings name one.
 
-Off unless CONVOY_OTEL_ENDPOINT is set: then the SDK, an extra of this package, is not even imported. No
-provider is made global; spans go to the one that is passed explicitly. The SDK's own variables for what
-is sent, and how (OTEL_TRACES_SAMPLER, OTEL_EXPORTER_OTLP_HEADERS, OTEL_RESOURCE_ATTRIBUTES and so on), apply.
+Unless CONVOY_OTEL_ENDPOINT is set, tracing is off, and the SDK, an extra of this package, is not even
+imported. No provider is made global; spans go to the one that is passed explicitly. The SDK's own variables
+for what is sent, and how (OTEL_TRACES_SAMPLER, OTEL_EXPORTER_OTLP_HEADERS, OTEL_RESOURCE_ATTRIBUTES and so
+on), apply.
 
-Spans wait in a bounded queue for a thread that sends them. An unavailable collector loses spans, never
-work; at exit the process waits a few seconds for it.
+Spans wait in a bounded queue for a thread that sends them. An unavailable collector loses spans, never work;
+at exit the process waits a few seconds for it.
 """
 
 import logging

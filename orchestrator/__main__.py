@@ -14,7 +14,11 @@ lazy from codeconvoy.schemas.errors import ConvoyError
 
 
 def main() -> None:
-    """Run a command. `merge` runs by itself: git starts it for each file, and the others load slowly."""
+    """Run the `convoy` command that the arguments name.
+
+    `convoy merge` is run without loading the other commands: git starts it for each file, and they load
+    slowly.
+    """
     _ignore_unreadable_git_configuration()
     if sys.argv[1:2] != ["merge"]:
         return run_any()

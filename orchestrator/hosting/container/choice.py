@@ -1,4 +1,4 @@
-"""Remembers the base and the further packages that the user has chosen for a clone.
+"""Remembers the base image and the extra packages that the user has chosen for a clone's container.
 
 They run beside the user's keys, so the file is in the user's home, where no container can write.
 """
@@ -37,7 +37,11 @@ def name_container(top: Path) -> str:
 
 
 def find_choice_file(name: str, top: Path) -> Path | None:
-    """Return the file for a container; None if the working tree contains it, as one of dotfiles may."""
+    """Return the file in the user's home that stores the base image and packages of the container `name`.
+
+    Return None if that file is inside the working tree `top`, as in a repository of dotfiles, since the
+    container could then change it.
+    """
     path = Path(os.path.realpath(Path.home() / ".local/state/codeconvoy" / f"{name}.json"))
     return None if path.is_relative_to(top) or Path.home().resolve().is_relative_to(top) else path
 
@@ -52,7 +56,10 @@ def read_choice(path: Path | None) -> ContainerChoice:
 
 
 def save_choice(path: Path | None, choice: ContainerChoice) -> None:
-    """Write the file, even with the defaults: it also records that the clone is set up."""
+    """Save the base image and packages of a clone's container to `path`.
+
+    The file is written even with the defaults, since it also records that the container was set up.
+    """
     if path is None:
         return
     try:

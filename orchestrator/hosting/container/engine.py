@@ -17,7 +17,7 @@ _ENOUGH_MEMORY = 5 * _GIGABYTE
 
 @dataclass(frozen=True, slots=True)
 class ContainerEngine:
-    """podman or Docker."""
+    """The installed container program, podman or Docker: runs its commands, and knows its options."""
 
     program: str
     is_podman: bool

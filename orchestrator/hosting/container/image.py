@@ -75,7 +75,10 @@ def image_tag(files: Mapping[str, bytes], base: str) -> str:
 def provide_image(
     engine: ContainerEngine, own: Mapping[str, bytes], base: str, note: Callable[[str], None]
 ) -> str:
-    """Return the image's name, after building it from `own` files and the agents if the engine lacks it.
+    """Return the tag of the container's image, and build the image first if podman or Docker lacks it.
+
+    It is built on the image `base`, from the files `own` of `build_context`, with the coding agents in the
+    versions that the user has.
 
     Raises:
         Unavailable: the build fails.

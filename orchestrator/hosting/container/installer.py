@@ -28,7 +28,7 @@ _SYSTEM_CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt"
 
 
 class WantedTools(msgspec.Struct, frozen=True):
-    """Everything that decides what the volume holds."""
+    """The conda-forge packages that the user and the project want on the tools volume, and the base image."""
 
     base: str
     of_user: tuple[str, ...]
@@ -45,7 +45,12 @@ class _Installed(msgspec.Struct, frozen=True):
 def choose_versions(
     required: Sequence[str], packages: Sequence[ToolPackage], can_solve: Callable[[Sequence[str]], bool]
 ) -> tuple[list[str], list[str]]:
-    """Return what to install, and warnings. Each package gets its best version that suits those before it."""
+    """Choose versions of conda packages that can be installed together. Return their specs, and warnings.
+
+    The user's `required` specs are kept as they are. Each of the project's `packages` gets its best version
+    that `can_solve` with those before it. It gets a warning if that is only a substitute, or if it is left
+    out.
+    """
     replaced = set(map(strip_version, required))
     packages = [package for package in packages if package.name not in replaced]
     best = [*required, *(package.name + package.suitable[0] for package in packages)]

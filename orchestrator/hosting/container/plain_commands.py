@@ -13,7 +13,7 @@ from codeconvoy.workers.operating_system import container_remedy, needs_containe
 
 
 def reaches_container(settings: Settings) -> bool:
-    """Return whether a plain command in the current directory runs in the container."""
+    """Return whether `convoy COMMAND` in the current directory is run as `convoy container COMMAND`."""
     if not needs_container():
         return False
     top = find_outer_root(Path.cwd())

@@ -50,7 +50,10 @@ def _find_servers(files: ProjectFiles) -> Iterator[ToolPackage]:
 
 
 def provide_tools(engine: ContainerEngine, image: str, mount: str, wanted: installer.WantedTools) -> None:
-    """Bring the volume of a mount up to date, or raise `Unavailable`."""
+    """Run micromamba in a container, to install the `wanted` tools on the volume that `mount` names.
+
+    Raise `Unavailable` if that fails.
+    """
     argv = [
         *(engine.program, "run", "--rm", "--interactive", f"--volume={mount}"),
         *engine.user_options(os.getuid(), os.getgid()),

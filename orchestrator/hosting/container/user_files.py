@@ -112,7 +112,10 @@ def find_user_files(settings: Settings, environment: Mapping[str, str], git: Map
 
 
 def store_instructions(folder: Path, clone: Path, environment: Mapping[str, str]) -> None:
-    """Copy the instructions that a local fleet would find. A mounted file misses an edit that replaces it."""
+    """Copy the user's personal instructions for each coding agent into `folder`, which the container mounts.
+
+    The files are not mounted themselves, since a mounted file misses an edit that replaces it.
+    """
     folder.mkdir(mode=0o700, exist_ok=True)
     for preset in presets().values():
         if preset.personal:

@@ -1,7 +1,8 @@
-"""Finds the roles that jobs need of a fleet on demand for earlier goals, and reports those that fail.
+"""Finds the agents' workers that a fleet on demand must start to rework goals of earlier jobs.
 
-A goal that no longer fits goes back to its author. No command can ask for that role in advance: a job finds
-its earlier goals only while it runs, and the fleet itself starts the jobs of groups and of pull requests.
+A goal that no longer fits the user's branch goes back to its author. No command can ask for that role in
+advance: a job finds its earlier goals only while it runs, and the fleet itself starts the jobs of groups and
+of pull requests. If such a worker can't start, that is reported to the job.
 """
 
 import asyncio
@@ -28,7 +29,9 @@ async def settle_authors(
     refusals: Mapping[str, str],
     roles_by_fix: Mapping[str, set[str]],
 ) -> dict[str, FleetRequest]:
-    """Report each refused role to the jobs that need it, and return the other awaited authors.
+    """Return the roles that running jobs wait for to rework earlier goals, so that the fleet starts them.
+
+    If a role's worker can't start, write `RoleUnavailable` to the jobs that need it instead.
 
     Args:
         requests: the latest comes last. A job that none attends was interrupted, and must not spend money.

@@ -16,7 +16,7 @@ from codeconvoy.orchestrator.hosting.local.server_programs import JAVA_SECONDS, 
 
 
 class ClassArchive:
-    """The archive for one Java and one directory of jars."""
+    """Java's class data sharing archive, which speeds up Kafka's start, for one Java and one set of jars."""
 
     def __init__(self, java: Java, options: Sequence[str], jars: Path, data: Path) -> None:
         """`options` are the broker's options for Java, and `data` is its directory."""
@@ -51,7 +51,7 @@ class ClassArchive:
         return []
 
     def keep(self) -> None:
-        """Keep the archive that a broker has written, if any."""
+        """Move the class archive that a broker has written at its exit, if any, to the folder of the jars."""
         if self._written.exists():
             draft = self._draft()
             shutil.move(self._written, draft)

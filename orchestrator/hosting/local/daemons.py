@@ -181,7 +181,7 @@ class Daemon:
         return None
 
     def start(self, is_ready: Callable[[], bool], seconds: float = READY_SECONDS) -> None:
-        """End what was left over, start it and wait until `is_ready()`.
+        """Start the daemon and wait until `is_ready()`. First end one that a killed fleet has left running.
 
         Raises:
             Unavailable: it ended at once or was not ready within `seconds`; it is stopped then. Or one
@@ -223,13 +223,13 @@ class Daemon:
             raise
 
     def describe_end(self) -> str:
-        """Return how it ended, with the cause from its log; empty while it runs."""
+        """Return how the daemon's process has ended, with the cause from its log; empty while it runs."""
         if self._process is None or (status := self._process.poll()) is None:
             return ""
         return "it " + describe_exit(status, lambda: f"{cause_in(self._read_log())} (see {self.log})")
 
     def restart(self, is_ready: Callable[[], bool], seconds: float = READY_SECONDS) -> None:
-        """Kill it if it runs, and start it again.
+        """Kill the daemon's process if it runs, start it again, and wait until `is_ready()`.
 
         Raises:
             Unavailable: as for `start`, with its log named in the reason.

@@ -38,9 +38,10 @@ _SERVICE_FILE = re.compile(
 
 
 def create_data(data: Path) -> None:
-    """Create the fleet's directory if necessary, and close it to git and to other users.
+    """Create the fleet's directory if necessary, have git ignore it, and keep other users from reading it.
 
-    A directory that held something before may be the user's. Then only the fleet's folders are closed.
+    A directory that held something before may be the user's. Then only the fleet's own folders are made
+    private.
 
     Raises:
         BadInput: the directory can't be written.
@@ -106,7 +107,10 @@ def is_fleets_own(data: Path) -> bool:
 
 
 def foreign_history(data: Path) -> Path | None:
-    """Return a file of the user's in the folders that hold the history of jobs, if there is one."""
+    """Return a file in the folders `kafka` and `redis` of `data` that no fleet has written, if any.
+
+    Such a file may be the user's, if the fleet does not have its directory to itself.
+    """
     if is_fleets_own(data):
         return None
     has_run = (data / "kafka" / "logs").is_dir()
@@ -115,7 +119,7 @@ def foreign_history(data: Path) -> Path | None:
 
 
 def make_private(folder: Path) -> None:
-    """Close a folder to other users, if it exists and is this user's."""
+    """Set a folder's mode to 0700, if it exists and belongs to this user."""
     with suppress(OSError):
         folder.chmod(0o700)
 
@@ -179,6 +183,6 @@ def _writing(data: Path) -> Iterator[None]:
 
 
 def has_history(settings: Settings) -> bool:
-    """Whether a fleet on demand runs in this directory, or one that started would find earlier logs."""
+    """Whether the fleet's directory has a running fleet on demand, or the data of an earlier local fleet."""
     started_here = "redis" if settings.kafka else "kafka"
     return is_on_demand(settings) or (settings.data / started_here).is_dir()

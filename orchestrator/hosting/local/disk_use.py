@@ -82,7 +82,10 @@ def measure(paths: Iterable[Path]) -> int:
 
 
 def needs_of(jobs: Iterable[JobState], data: Path, cache: Path) -> CacheNeeds:
-    """Return what the open jobs need, and the other fleets that run on this cache, whose jobs are unknown."""
+    """Return the cache entries that must stay, since open jobs or other running fleets may need them.
+
+    The jobs of other fleets are unknown, so everything stays that was used since such a fleet has started.
+    """
     open_jobs = [job for job in jobs if not job.ended]
     others = [path for path in cache.glob(f"{_FLEETS}/*") if path != _entry(data, cache) and is_locked(path)]
     starts = (*(job.submitted_at / 1000 for job in open_jobs), *map(_last_use, others))
@@ -120,7 +123,10 @@ def _entries(cache: Path, folder: str) -> list[Path]:
 
 @contextmanager
 def housekeeping(data: Path, cache: Path) -> Iterator[None]:
-    """While a fleet runs: register it with the cache, rotate its logs, and remove what is long unused."""
+    """While a local fleet runs, rotate its log files, and remove cache entries that were unused for 30 days.
+
+    Also hold a lock file in the cache, which shows other commands that this fleet uses it.
+    """
     stop = threading.Event()
 
     def tidy() -> None:

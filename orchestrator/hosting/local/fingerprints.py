@@ -80,7 +80,10 @@ def take_fingerprint(settings: Settings) -> Fingerprint:
 
 
 def role_parts(roles: Iterable[str]) -> set[str]:
-    """Return the parts of the fingerprint that decide which model these roles call, and who pays."""
+    """Return the names of the fingerprint's parts for these roles: each role's definition, key and server.
+
+    These parts decide which model a role calls, and who pays.
+    """
     return {prefix + role for role in roles for prefix in _ROLE_PREFIXES}
 
 
@@ -94,9 +97,10 @@ def differences(first: Fingerprint, second: Fingerprint) -> frozenset[str]:
 
 
 def merge_fingerprints(fleet: Fingerprint, shell: Fingerprint, started: Iterable[str]) -> Fingerprint:
-    """Return the fingerprint of a fleet after another shell has `started` the workers of some roles.
+    """Return a fleet's new fingerprint, after a command from another `shell` has started some workers.
 
-    A role has one worker, so its parts stay exact. Any other part that differs matches no shell afterwards.
+    The parts for the `started` roles come from that shell, since a role has only one worker. Any other part
+    that differs and belongs to no role becomes empty, so that it matches no shell afterwards.
     """
     replaced = role_parts(started)
     return {

@@ -29,7 +29,10 @@ _LOOK_SECONDS = 10.0
 async def pause_interrupted_jobs(
     fleet: Fleet, requests: Sequence[FleetRequest], running: Collection[str]
 ) -> None:
-    """Pause each job that waits for a role which is not `running`, unless one of the requests attends it."""
+    """Write `WorkPaused` to each open job that waits for a role without a worker, to stop its clocks.
+
+    `running` has the roles with a worker. A job is not paused if one of the commands' `requests` attends it.
+    """
 
     def is_interrupted(job: JobState) -> bool:
         lacks_worker = job.ends_as is None and bool(awaited_roles(job).difference(running))

@@ -74,7 +74,10 @@ class FleetKind(Enum):
 
 
 def preview_here(settings: Settings, job: JobSpec, on_note: OnNote, *, runs_here: bool = False) -> Preview:
-    """Preview a job, and report warnings. If it `runs_here`, this machine must be able to run its roles."""
+    """Validate a job without submitting it, pass warnings to `on_note`, and return its files and tasks.
+
+    If the job `runs_here`, raise unless this machine can run its agents and the sandbox.
+    """
     known = roles_of(settings)
     job_preview = preview(job, known, settings.cache)
     asked = map(known.__getitem__, roles_asked(job_preview.spec))
@@ -174,7 +177,7 @@ def fleet_for_job(
 def further_worker(
     settings: Settings, role: str, parallel: int, on_note: OnNote, *, lingers: bool
 ) -> Iterator[None]:
-    """Add a role within the block of `fleet_for_job`, and raise as that does."""
+    """Keep a worker for one more role running, inside the block of `fleet_for_job`. Raises as that does."""
     if has_standing_fleet(settings):
         _report_capacity(settings, [role], parallel, on_note)
         yield
@@ -186,7 +189,10 @@ def further_worker(
 
 
 def warn_of_outdated(outdated: Collection[str], on_note: OnNote, cause: str, remedy: str) -> None:
-    """Name the parts of the fingerprint that a job does not get from this shell, variables last."""
+    """Warn that a job will run with the running workers' settings and variables, and not with this shell's.
+
+    `outdated` names the parts of the fingerprint that differ. Environment variables are listed last.
+    """
     names = sorted(set(outdated) - {SIZE, TOKENS, DIRECTORY}, key=lambda name: (" " not in name, name))
     if len(names) > _NAMED_DIFFERENCES:
         names[_NAMED_DIFFERENCES:] = [f"and {len(names) - _NAMED_DIFFERENCES} more"]
@@ -200,7 +206,10 @@ def warn_of_outdated(outdated: Collection[str], on_note: OnNote, cause: str, rem
 async def submit_job(
     fleet: Fleet, job_preview: Preview, on_note: OnNote, *, is_starting: bool = False, key: str = ""
 ) -> str:
-    """Name the model servers of a job, submit it, and return its id. Raises as `actions.submit.submit`."""
+    """Show the user a job's model servers and warnings, submit the job, and return its id.
+
+    Raises as `actions.submit.submit`.
+    """
     await prepare_topics(fleet, [SUBMITTER])
     await check_partitions(fleet.bus, fleet.topics)
     await record_pushed(fleet, job_preview.spec)
@@ -215,7 +224,7 @@ async def submit_job(
 
 
 async def report_costs(fleet: Fleet, spec: JobSpec, on_note: OnNote, *, is_own_fleet: bool) -> None:
-    """Name the model servers that a job pays, a default budget, and the ceilings below its budget."""
+    """Show the user a job's model servers, its default budget, and any ceiling below its budget."""
     ceilings = await FleetCeilings(fleet).ceilings(are_needed=False)
     if not spec.awaits_settings:
         spec = with_default_budget(spec, paid_roles(spec, fleet.roles), ceilings)
@@ -228,7 +237,7 @@ async def report_costs(fleet: Fleet, spec: JobSpec, on_note: OnNote, *, is_own_f
 
 
 def report_merging(spec: JobSpec, on_note: OnNote, *, is_own_fleet: bool) -> None:
-    """Explain what follows a pull request with `--merge`."""
+    """If a job has `--merge`, show a note that the fleet merges its pull request once that is approved."""
     if (ci := ci_of(spec)) is None or not ci.merge:
         return
     on_note(
@@ -239,7 +248,10 @@ def report_merging(spec: JobSpec, on_note: OnNote, *, is_own_fleet: bool) -> Non
 
 
 async def report_pool(fleet: Fleet, spec: JobSpec, on_note: OnNote) -> None:
-    """Warn of the workers that a job's pool lacks. Its user may see the same roles at work in other pools."""
+    """Warn of each role of a job that has no running worker in the pool of the job's repository.
+
+    The user may see the same roles at work in other pools.
+    """
     if pool := await current_pool(fleet, spec.repository):
         for warning in await missing_worker_warnings(fleet, roles_called(spec), pool):
             on_note(f"Warning: {warning}")
@@ -259,7 +271,9 @@ async def report_outdated_shares(fleet: Fleet, spec: JobSpec, on_note: OnNote) -
 
 
 async def server_lines(fleet: Fleet, spec: JobSpec, *, is_own_fleet: bool = False) -> AsyncIterator[str]:
-    """Yield a line for each role of a job that calls a model or misses attachments, and each assumed price.
+    """Yield the lines that show the user which model server each role of a job calls.
+
+    Further lines warn of roles that can't open the attachments, and name the prices that the budget assumes.
 
     On a fleet on demand, a worker that is still starting has this command's environment. One that is running
     may have that of another terminal.
@@ -293,7 +307,7 @@ def jobs_of_roles(jobs: Iterable[JobState], roles: Collection[str]) -> Iterator[
 def resumed_jobs(
     jobs: Iterable[JobState], starting: Collection[str], on_demand: Collection[str] = ()
 ) -> Iterator[str]:
-    """Announce the jobs that go on, since a worker takes the tasks of all jobs.
+    """Yield a notice for each earlier open job that resumes now, since a worker takes the tasks of all jobs.
 
     The workers of the roles in `starting` start now. The fleet may start those in `on_demand` by itself.
     """

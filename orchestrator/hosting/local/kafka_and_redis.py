@@ -274,7 +274,7 @@ class LocalKafka:
         return _listens(self.port) and kafka_answers(self._client, seconds)
 
     def describe_end(self) -> str:
-        """Return how it ended, with the cause from its log; empty while it runs."""
+        """Return how the broker's process has ended, with the cause from its log; empty while it runs."""
         return self._daemon.describe_end()
 
     def restart(self, is_given_up: Callable[[], bool]) -> None:
@@ -360,11 +360,11 @@ class EmbeddedKafka:
             raise Unavailable("Embedded Kafka", "it ended before it had an address", "See its output above")
 
     def answers(self, seconds: float) -> bool:
-        """Always true: ending a mock that hangs would mend nothing."""
+        """Report the mock broker as responsive without asking it, since a restart would lose its records."""
         return True
 
     def describe_end(self) -> str:
-        """Return how it ended; empty while it runs."""
+        """Return how the mock broker's process has ended; empty while it runs."""
         status = self._process.poll() if self._process is not None else None
         if status is None:
             return ""
@@ -401,7 +401,7 @@ class LocalRedis:
         self._daemon = Daemon("Redis", argv, data / _REDIS_LOG)
 
     def start(self, seconds: float = READY_SECONDS) -> None:
-        """Start it and wait until it answers, or raise `Unavailable`."""
+        """Start the Redis server and wait until it answers, or raise `Unavailable`."""
         self.data.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_private(self._config, f'requirepass "{self._password}"\n')
         saved = self.data / "dump.rdb"
@@ -419,15 +419,17 @@ class LocalRedis:
         return redis_answers(self.url, seconds)
 
     def describe_end(self) -> str:
-        """Return how it ended, with the cause from its log; empty while it runs."""
+        """Return how the Redis process has ended, with the cause from its log; empty while it runs."""
         return self._daemon.describe_end()
 
     def restart(self, is_given_up: Callable[[], bool]) -> None:
-        """Start it again, at the same address. The fleet rebuilds its contents."""
+        """Start the Redis server again, at the same address. The fleet rebuilds its contents from Kafka."""
         self._daemon.restart(lambda: is_given_up() or self.answers())
 
     def save_prompts(self) -> None:
-        """Save prompts, replies and the sizes of conversations, which no log holds, and drop the rest.
+        """Before Redis stops, save prompts, replies and conversation sizes to disk, and delete other keys.
+
+        Kafka does not have these.
 
         Without its size, a conversation that `convoy retry` continues would need four times the budget.
         """
@@ -443,7 +445,7 @@ class LocalRedis:
             logger.warning("prompts and replies were not saved: %s", error)
 
     def stop(self) -> None:
-        """Shut down; its content is gone."""
+        """Stop the Redis server without saving its contents."""
         self._daemon.stop()
 
     def kill(self) -> None:

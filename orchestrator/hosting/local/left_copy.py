@@ -1,8 +1,8 @@
-"""When a local fleet leaves a `ProjectionCopy`, and when a command or the next fleet may use that.
+"""Saves a stopping local fleet's state as a `ProjectionCopy`, and opens it for commands and the next start.
 
-Every fleet fills its Redis from the copy, removes it before anybody can write a record, and writes one after
-a clean stop. Its stamp names the code, the settings and the sizes of the broker's files, so any later or lost
-record voids it, whoever has written that.
+Every fleet fills its Redis from the copy, removes the copy before anybody can write a record, and writes a
+new one after a clean stop. The copy's stamp names the code, the settings and the sizes of the broker's files.
+So the copy is ignored after any record was added or lost, whoever has written that record.
 """
 
 import asyncio
@@ -41,7 +41,7 @@ logger = logging.getLogger(__name__)
 
 @contextmanager
 def open_left_copy(settings: Settings) -> Iterator[Fleet]:
-    """Yield the stopped local fleet, for reading.
+    """Yield a read-only `Fleet` that answers from the copy which the local fleet has saved when it stopped.
 
     Raises:
         NotCopied: it has left no copy, or that may be outdated.
@@ -78,7 +78,7 @@ def _open_copy(settings: Settings) -> Iterator[ProjectionCopy]:
 
 
 class CopyWriter:
-    """Leaves the copy of a fleet on a local broker. Create it as soon as the topics exist."""
+    """Saves a local fleet's state to `projection.zip` at its stop. Create it once the topics exist."""
 
     def __init__(self, settings: Settings, fleet: Fleet) -> None:
         self._data = settings.data
@@ -94,7 +94,7 @@ class CopyWriter:
                 await poll(lambda: projected_ends(self._fleet, self._reader), PAUSES, CATCH_UP_SECONDS)
 
     async def write(self) -> None:
-        """Write the copy, if possible. Without one, the next command only takes longer."""
+        """Save the fleet's state to `projection.zip`, if possible. Otherwise the next command is slower."""
         topics = self._fleet.topics
         stamp = _stamp(self._identity, self._data, topics)  # first, so that a record during the copy voids it
         if self._marks != _segments(self._data, [topics.dead_letters]):

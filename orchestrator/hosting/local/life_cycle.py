@@ -152,7 +152,7 @@ class LocalFleet:
         self.stopping.set()
 
     def stay_for_visitor(self) -> None:
-        """Linger as after a command, because somebody uses the board."""
+        """Keep the fleet running for CONVOY_LINGER_SECONDS from now, because somebody uses the board."""
         self._linger(self._settings.linger_seconds)
 
     @asynccontextmanager
@@ -189,7 +189,10 @@ class LocalFleet:
                 await supervising
 
     async def run_until_idle(self, starter: socket.socket, follow_job: FollowJob) -> None:
-        """Run in the background. `starter` is connected to the command that has started this process."""
+        """Run a fleet on demand: start the workers that commands ask for, and stop when it is idle.
+
+        `starter` is the socket to the command that has started this process.
+        """
         self._follow_job = follow_job
         reader, writer = await asyncio.open_unix_connection(sock=starter, limit=_MAX_REQUEST_BYTES)
         serving = asyncio.create_task(self._serve(reader, writer, is_starter=True))

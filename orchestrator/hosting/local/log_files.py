@@ -22,7 +22,10 @@ def remove_logs(data: Path) -> None:
 
 @contextmanager
 def reporting_lost_drafts(data: Path, on_note: Callable[[str], None]) -> Iterator[None]:
-    """Name the drafts that were lost during the block. Without Kafka, a worker can only log that."""
+    """After the `with` block, warn of each task whose last edits a worker could not store during the block.
+
+    They are found in the workers' log files: if Kafka is unavailable, a worker can report this nowhere else.
+    """
     earlier = {draft for log in _logs(data) for draft in _LOST_DRAFT.findall(log.read_bytes())}
     yield
     now = {draft for log in _logs(data) for draft in _LOST_DRAFT.findall(log.read_bytes())}
@@ -31,7 +34,10 @@ def reporting_lost_drafts(data: Path, on_note: Callable[[str], None]) -> Iterato
 
 
 def rotate_logs(data: Path) -> None:
-    """Move the end of each log that is too long to a second file. Its writer appends, and goes on."""
+    """Empty each log file that exceeds `MAX_LOG_BYTES`, after copying its end to `NAME.log.1`.
+
+    The process that writes the log appends to it, so it need not reopen the file.
+    """
     for log in _logs(data):
         with suppress(OSError), log.open("r+b") as file:
             if file.seek(0, os.SEEK_END) > MAX_LOG_BYTES:

@@ -35,7 +35,11 @@ _MAX_CAUSE_BYTES = 1_000
 
 @contextmanager
 def recording_outages(data: Path, services: Sequence[str]) -> Iterator[Callable[[str, str], None]]:
-    """Keep the file while the fleet is up. Yields a function that takes a service and its outage's cause."""
+    """Keep `outages.json` in the fleet's directory during the block, and yield a function that updates it.
+
+    The function takes a service's name and the cause of its outage, which is empty once the service runs
+    again.
+    """
     path = data / OUTAGES_FILE
     causes = dict.fromkeys(services, "")
     lock = threading.Lock()
@@ -57,7 +61,10 @@ def recording_outages(data: Path, services: Sequence[str]) -> Iterator[Callable[
 
 
 def read_outages(data: Path) -> Mapping[str, str]:
-    """Return what the file holds; nothing if no fleet is up in this directory."""
+    """Return the cause of each service's outage from `outages.json`; the cause is empty if the service runs.
+
+    Return no services if no fleet is up in this directory.
+    """
     with suppress(OSError):
         for _ in range(3):  # it may be read in the middle of a write
             with suppress(msgspec.DecodeError):
@@ -75,14 +82,17 @@ def uses_local_fleet(settings: Settings) -> bool:
 
 
 def outages_of(settings: Settings) -> Mapping[str, str]:
-    """Return the supervised services of the fleet that these settings mean, with their outages' causes."""
+    """Return the outage's cause for the Kafka and Redis that the local fleet runs; empty for one that is up.
+
+    Return no services if the settings mean another fleet.
+    """
     if uses_local_fleet(settings):
         return read_outages(settings.data)
     return {}
 
 
 def is_disturbed(settings: Settings) -> bool:
-    """Whether the fleet is a local one that waits for a service or for disk space."""
+    """Whether the fleet is a local one whose Kafka or Redis is down, or whose disk is full."""
     if not uses_local_fleet(settings):
         return False
     return any(read_outages(settings.data).values()) or find_full_disk(settings.written_folders) is not None
@@ -136,7 +146,7 @@ def printing_outages(settings: Settings, on_note: Callable[[str], None]) -> Abst
 
 
 async def read_through_outage[T](read: Callable[[], Awaitable[T]], settings: Settings | None = None) -> T:
-    """Read from Redis. On a fleet that supervises it, wait until it is back and its contents are rebuilt.
+    """Return the result of `read`, which reads Redis, and retry while a local fleet restores its Redis.
 
     Raises:
         RedisError, Unavailable: on any other fleet, or if no outage explains the error.

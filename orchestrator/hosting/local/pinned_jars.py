@@ -12,7 +12,7 @@ SHOWS_DOWNLOADS = ContextVar("shows_downloads", default=True)
 
 @dataclass(frozen=True, slots=True)
 class Jar:
-    """One line of the lock file."""
+    """One of Kafka's jars, with its size and SHA-256, as a line of `kafka.lock` pins it."""
 
     path: str
     """The jar's path within a Maven repository."""

@@ -182,9 +182,10 @@ def reserve(
 def reserve_stored(
     settings: Settings, on_note: OnNote, *, writes: bool, lingers: bool
 ) -> Iterator[FleetGrant | None]:
-    """If a local fleet has left its logs here and is not up, run it without agents, so at no cost.
+    """Keep the local fleet running for the `with` block, if this directory has the data of one.
 
-    If the caller `writes`, jobs advance and branches are published.
+    A stopped fleet is started without agents, so at no cost. If the caller `writes`, the orchestrator and the
+    git worker run too, so jobs advance and branches are published.
     """
     components = (*FOLDS, *SERVICE_ROLES) if writes else READERS
     with (
@@ -210,7 +211,10 @@ def join(settings: Settings, on_note: OnNote) -> Iterator[FleetGrant | None]:
 
 
 def compare_with_foreground(settings: Settings, on_note: OnNote) -> frozenset[str]:
-    """Return the parts of this process's fingerprint that differ in the `convoy up` of this directory."""
+    """Return the settings and variables in which this shell differs from the `convoy up` in this directory.
+
+    They are named as the parts of a fingerprint. Return none if no `convoy up` answers.
+    """
     if (connection := _connect(settings.data)) is None:  # none runs, or it is of an earlier release
         return frozenset()
     with connection:
@@ -222,7 +226,7 @@ def compare_with_foreground(settings: Settings, on_note: OnNote) -> frozenset[st
 
 
 def linger_left(settings: Settings, on_note: OnNote) -> float | None:
-    """Return the seconds after which a lingering fleet stops; None if none lingers here."""
+    """Return the seconds until an idle fleet on demand stops; None if none runs here, or if it is in use."""
     with join(settings, on_note) as grant:
         if grant is None:
             return None
@@ -230,12 +234,12 @@ def linger_left(settings: Settings, on_note: OnNote) -> float | None:
 
 
 def has_working_fleet(settings: Settings, on_note: OnNote) -> bool:
-    """Whether there is a fleet that may work on open jobs, which a lingering one does not."""
+    """Whether a fleet runs that may work on open jobs. One that only awaits the next command does not."""
     return has_fleet(settings) and linger_left(settings, on_note) is None
 
 
 def stop_lingering(settings: Settings, on_note: OnNote) -> None:
-    """Stop the fleet in this directory if it only lingers, and wait for its end."""
+    """Stop the fleet on demand in this directory if it is idle, and wait for its end."""
     wait = _Wait(settings.data, on_note)
     while is_locked(settings.data / ON_DEMAND_LOCK):
         if (connection := _connect(settings.data)) is not None:

@@ -24,7 +24,7 @@ class Java:
 
     @property
     def can_archive_classes(self) -> bool:
-        """Whether it has the base archive that an archive of an application's classes builds on."""
+        """Whether this Java has the default class data sharing archive, on which Kafka's builds."""
         return "sharing" in self.build
 
 

@@ -55,7 +55,7 @@ class ChosenBroker:
 
     @property
     def embedded(self) -> bool:
-        """Whether the bus needs `KafkaBus(embedded=True)`."""
+        """Whether the broker is librdkafka's mock cluster, which needs `KafkaBus(embedded=True)`."""
         return self.kind == "embedded"
 
     def wait_until_ready(self) -> None:
@@ -64,7 +64,7 @@ class ChosenBroker:
             self.service.wait_until_ready()
 
     def stop(self) -> None:
-        """Stop it, if it was started here."""
+        """Stop the broker, if this process has started it."""
         if self.service is not None:
             self.service.stop()
 
@@ -77,7 +77,7 @@ class ChosenRedis:
     service: _Stoppable | None = None
 
     def stop(self) -> None:
-        """Stop it, if it was started here."""
+        """Stop the Redis server, if this process has started it."""
         if self.service is not None:
             self.service.stop()
 
@@ -182,7 +182,7 @@ def choose_redis(configured: str, places: ServicePaths, force: Force = "") -> Ch
 
 
 def fetch_local_kafka(places: ServicePaths) -> None:
-    """Get what a Kafka on this machine needs.
+    """Find Java and download Kafka's jars, before a local fleet starts in the background.
 
     Raises:
         Unavailable: that fails, and Docker can't stand in. A mock would lose the drafts of paid work.

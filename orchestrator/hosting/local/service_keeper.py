@@ -20,16 +20,16 @@ from codeconvoy.workers.disk_space import find_full_disk
 
 @runtime_checkable
 class Restartable(Protocol):
-    """A service that this process has started."""
+    """A Kafka or Redis server that this process has started, and can watch and restart."""
 
     def describe_end(self) -> str:
-        """Return how it ended, and why; empty while it runs."""
+        """Return how the server's process has ended, and why; empty while it runs."""
         ...
 
     def answers(self, seconds: float) -> bool: ...
 
     def restart(self, is_given_up: Callable[[], bool]) -> None:
-        """End it if it runs, start it again, and wait until it answers or `is_given_up()`.
+        """Kill the server if it runs, start it again, and wait until it answers or `is_given_up()`.
 
         Raises:
             Unavailable, OSError: it did not start.
@@ -39,7 +39,7 @@ class Restartable(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class KeeperTimes:
-    """Times of a keeper, in seconds."""
+    """How often a `ServiceKeeper` checks its Kafka or Redis, and how long it waits. Times are in seconds."""
 
     look: float = 0.5
     """The interval between two checks of the process."""
@@ -115,7 +115,9 @@ class ServiceKeeper:
 def keeping(
     services: Mapping[str, object], data: Path, folders: Sequence[Path], on_note: Callable[[str], None]
 ) -> Iterator[None]:
-    """Keep the services running that can be restarted. Report events of services and disks to `on_note`.
+    """During the `with` block, restart the local Kafka and Redis whenever they end or hang.
+
+    Outages and full disks are reported to `on_note`. A service that is not `Restartable` is ignored.
 
     Args:
         services: by the name that users know.

@@ -1,4 +1,4 @@
-"""The line that names what a job's coding agents lack, compared with the same programs in a terminal."""
+"""Lists what a job's coding agents lack, such as the web, compared with the same programs in a terminal."""
 
 import os
 from collections.abc import Iterable, Iterator
@@ -36,7 +36,9 @@ _ON_SHARED_FLEET = Omission("your personal setup", "", "a shared fleet gets only
 
 
 def setup_notes(settings: Settings, spec: JobSpec, roles: Iterable[Role]) -> Iterator[str]:
-    """Yield a line for each program of these roles that lacks something.
+    """Yield a line for each coding agent of a job that lacks the web, or parts of the user's personal setup.
+
+    An example is "Claude Code works without: the web (add --internet)".
 
     Raises:
         BadInput: the user's files can't be read or are too large, or a guard would stay behind.

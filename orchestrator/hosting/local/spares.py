@@ -42,7 +42,11 @@ class _Launch(msgspec.Struct, frozen=True):
 
 
 def may_inherit(inherited: Mapping[str, str], wanted: Mapping[str, str]) -> bool:
-    """Return whether `wanted` keeps each inherited variable, and adds only settings of codeconvoy."""
+    """Return whether a process that was forked with the environment `inherited` may run with `wanted`.
+
+    It may if `wanted` keeps each inherited variable, except those in `_REPLACEABLE`, and adds only CONVOY_
+    ones.
+    """
     lost = {name for name, _ in inherited.items() - wanted.items()}
     added = wanted.keys() - inherited.keys()
     return lost <= _REPLACEABLE and all(name.startswith("CONVOY_") for name in added)
@@ -67,7 +71,10 @@ class Spare:
         )
 
     def launch(self, argv: Sequence[str], environment: Mapping[str, str], log: Path) -> None:
-        """Run the program. Its standard input stays open as long as this process lives."""
+        """Have the forked process run `convoy` with these arguments and variables, writing to `log`.
+
+        Its standard input stays open as long as this process lives.
+        """
         variables = {os.fsencode(name): os.fsencode(value) for name, value in environment.items()}
         launch = _Launch([os.fsencode(argument) for argument in argv], variables, bytes(log))
         try:

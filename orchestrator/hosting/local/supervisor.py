@@ -35,7 +35,7 @@ _ERROR_LINES = 2
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """One process that shall run."""
+    """The description of one process that the `Supervisor` keeps running: its command and its log file."""
 
     name: str
     command: Callable[[int], Sequence[str]]
@@ -50,7 +50,7 @@ class Service:
 
 @dataclass(frozen=True, slots=True)
 class SupervisorTimes:
-    """Times of the supervisor, in seconds."""
+    """The `Supervisor`'s pauses between restarts, and its limits for draining and hanging, in seconds."""
 
     shortest: float = 0.5
     longest: float = 30.0
@@ -79,7 +79,7 @@ class State(StrEnum):
 
 @dataclass(slots=True, eq=False)
 class Child:
-    """One service and the process that runs it now."""
+    """The `Supervisor`'s state for one `Service`: its present process, its health and its restarts."""
 
     service: Service
     state: State = State.WAITING
@@ -100,7 +100,11 @@ class Child:
     """Becomes the service's first process if it can, and is dismissed otherwise."""
 
     def needs_probe(self, now: float) -> bool:
-        """A healthy process is spared the frequent probes during the start of another."""
+        """Return whether to request this process's health now.
+
+        A healthy process is asked at most every `PROBE_EVERY_SECONDS`, even while one that starts is asked
+        more often.
+        """
         if self.pid is None:
             return False
         return self.state is not State.RUNNING or now - self.probed_at >= PROBE_EVERY_SECONDS

@@ -1,4 +1,7 @@
-"""Finds what the upkeep of pull requests needs of a fleet on demand. No command asks for that."""
+"""Finds the workers that a fleet on demand needs to fix pull requests, and whether it must keep running.
+
+No command asks for these workers, since the fleet starts such jobs by itself.
+"""
 
 import asyncio
 from contextlib import suppress
@@ -19,7 +22,10 @@ _READ_SECONDS = 10.0
 
 
 class UpkeepNeeds:
-    """The needs since a git worker has started."""
+    """Tracks the roles that fixes of pull requests need, and whether a fleet on demand must stay for them.
+
+    It covers the time since the git worker has started.
+    """
 
     def __init__(self, started_at: int) -> None:
         self._started_at = started_at
@@ -42,7 +48,10 @@ class UpkeepNeeds:
         return self.has_fixes or (self._behind_since is not None and now < self._behind_since + LOOK_MS)
 
     async def refresh(self, fleet: Fleet, *, is_exact: bool = False) -> None:
-        """Read the records. If `is_exact`, wait until they have all that the git worker has written."""
+        """Read the records of the open pull requests again, and update the roles that their fixes need.
+
+        If `is_exact`, first wait until the projection has all that the git worker has written.
+        """
         with suppress(Unavailable, RedisError, TimeoutError):  # during an outage, the last answer stands
             async with asyncio.timeout(_READ_SECONDS):
                 await self._read(fleet, is_exact)

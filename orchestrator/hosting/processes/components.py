@@ -370,7 +370,7 @@ def service_slots(role: str, settings: WorkerSettings) -> int:
 
 
 def folds_of(kind: str, fleet: Fleet) -> Mapping[str, FoldConsumer[Any]]:
-    """Return the folds of a component's engines, by the name in their metrics."""
+    """Return the consumers of the orchestrator, the detector or the projector, by their names in metrics."""
     codec = fleet.codec
     topics = fleet.topics
     if kind == "orchestrator":

@@ -1,4 +1,4 @@
-"""Bounds the drain of a process: it logs what it waits for, and ends the process at last.
+"""Limits how long a process may take to shut down: logs what it still waits for, and finally exits.
 
 A process must stop even if nobody is left to kill it.
 """
@@ -20,8 +20,10 @@ logger = logging.getLogger(__name__)
 
 
 def begin_drain(stop: asyncio.Event, slow: float = SLOW_SECONDS, longest: float = LONGEST_SECONDS) -> None:
-    """Stop all components, and make sure that the process ends within `longest` seconds. Call it on the event
-    loop."""
+    """Set `stop` for all components, and make sure that the process exits within `longest` seconds.
+
+    After `slow` seconds, log what the process still waits for. Call this on the event loop.
+    """
     if stop.is_set():
         return
     stop.set()
@@ -31,7 +33,10 @@ def begin_drain(stop: asyncio.Event, slow: float = SLOW_SECONDS, longest: float 
 
 
 def begin_graceful_drain(stop: asyncio.Event, grace_seconds: float) -> None:
-    """Begin a drain whose limits are extended by the grace period. They already allow for a quick one."""
+    """Call `begin_drain` with its time limits extended, so that running agents get `grace_seconds` to finish.
+
+    The default limits already allow for `QUICK_GRACE_SECONDS`.
+    """
     more = max(0.0, grace_seconds - QUICK_GRACE_SECONDS)
     begin_drain(stop, SLOW_SECONDS + more, LONGEST_SECONDS + more)
 

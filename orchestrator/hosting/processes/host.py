@@ -1,7 +1,7 @@
-"""Runs the components of one process.
+"""Runs the components of one process, such as the orchestrator and workers, and restarts those that fail.
 
-A component that fails is restarted after a pause that grows while it does not hold, and the others go on. If
-no other runs, its error ends the process: its supervisor starts a new one.
+The pause before a restart grows while a component keeps failing early, and the other components go on. If no
+other runs, the error ends the process, and its supervisor starts a new one.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ class _Hosted:
 
 
 class Host:
-    """The components of one process."""
+    """Runs the components of one process, restarts those that fail, and stops them in order."""
 
     def __init__(
         self,

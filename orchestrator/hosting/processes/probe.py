@@ -20,7 +20,7 @@ _open = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
 
 @dataclass(frozen=True, slots=True)
 class Figures:
-    """The work of one component."""
+    """How many records one component is handling, has queued and has handled, according to its metrics."""
 
     in_flight: int = 0
     queued: int = 0
@@ -40,7 +40,7 @@ class Probe:
 
 
 async def probe(port: int) -> Probe | None:
-    """Ask the process at this port of 127.0.0.1; None when it does not answer as one of ours does."""
+    """Read /healthz and /metrics of the process at this port of 127.0.0.1; None without a valid answer."""
     return await asyncio.to_thread(_probe, port)
 
 

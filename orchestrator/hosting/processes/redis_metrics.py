@@ -15,7 +15,7 @@ logger = logging.getLogger(__name__)
 
 
 class RedisMetrics:
-    """Measures in the background, so that a scrape never waits for Redis."""
+    """The gauge of Redis's memory use. It is updated in the background, so a scrape never waits for Redis."""
 
     def __init__(self, registry: CollectorRegistry) -> None:
         text = "The share of its maxmemory that Redis uses, or else of its machine's memory; NaN: unknown"
@@ -23,7 +23,7 @@ class RedisMetrics:
         self._used.set(math.nan)
 
     async def watch(self, redis: Redis) -> None:
-        """Measure at intervals, until cancelled."""
+        """Update the gauge from Redis's `INFO memory` every `INTERVAL_SECONDS`, until cancelled."""
         while True:
             try:
                 self._used.set(used_share(await redis.info("memory")))

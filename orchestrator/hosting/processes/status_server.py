@@ -26,7 +26,7 @@ REQUEST_SECONDS = 5.0
 
 
 class Monitored(Protocol):
-    """A component of the fleet, or the intake of tickets."""
+    """Something whose health `StatusServer` reports: a component of the fleet, or `convoy tickets`."""
 
     @property
     def name(self) -> str: ...

@@ -32,9 +32,10 @@ def on_signals(call: Callable[[], object], *numbers: signal.Signals) -> Abstract
 
 @contextmanager
 def handling_signals(calls: Mapping[signal.Signals, Callable[[], object]]) -> Iterator[None]:
-    """Handle each signal with its call, on the event loop. If one came, they are ignored after the block.
+    """During the `with` block, handle each signal in `calls` by running its function on the event loop.
 
-    Not by `loop.add_signal_handler`: when its loop closes, the next signal kills a process that has drained.
+    If any of these signals has arrived, all of them are ignored after the block. This does not use
+    `loop.add_signal_handler`: once that loop closes, the next signal would kill a process that has drained.
     """
     loop = asyncio.get_running_loop()
     written, read = socket.socketpair()
@@ -104,7 +105,10 @@ def terminating() -> Iterator[None]:
 
 
 def call_at_end_of_input(loop: asyncio.AbstractEventLoop, end: Callable[[], None]) -> None:
-    """End this process with its parent: one that was killed can't stop it, but its end of the pipe closes."""
+    """Call `end` on the event loop when standard input closes, so that this process ends with its parent.
+
+    A parent that was killed can't stop this process, but its end of the pipe closes.
+    """
 
     def read() -> None:
         while os.read(sys.stdin.fileno(), 4096):

@@ -72,7 +72,10 @@ async def wait_for_upgrade(fleet: Fleet, healths: Sequence[Health], stop: asynci
 
 
 async def keep_version(fleet: Fleet, stop: asyncio.Event) -> None:
-    """Keep the orchestrator's version published, and retire the older layouts."""
+    """Keep writing this orchestrator's version to Redis as the fleet's, until `stop` is set.
+
+    Once no older process runs, also replace the states that older versions have left in Redis with a notice.
+    """
     is_retired = False
     while not stop.is_set():
         with suppress(*_OUTAGES):  # the engines report them

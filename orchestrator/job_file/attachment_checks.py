@@ -28,7 +28,10 @@ def attachment_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[Ba
 
 
 def check_recipient(role: Role | None, attachments: Sequence[Attachment]) -> None:
-    """Raise `BadInput` unless an author can take these files. A role that is unknown here may be able to."""
+    """Raise `BadInput` if attachments exceed the limits, or if `role` is no coding agent and can't open them.
+
+    Optional attachments need no coding agent. A role that is unknown here (None) is accepted.
+    """
     check_attachments(attachments)
     needed = [file for file in attachments if not file.is_optional]
     if needed and role is not None and role.provider != CODING_AGENT:
@@ -50,7 +53,7 @@ def attachment_warning(role: Role, attachments: Sequence[Attachment]) -> str:
 
 
 def unseen_work_warnings(spec: JobSpec, source: Source | None) -> Iterator[str]:
-    """Warn of each pull request that a goal names, and of each branch with commits that the job lacks."""
+    """Yield a warning for each pull request or unmerged branch that a goal names: agents won't get it."""
     goal = "" if spec.all_attachments or spec.purpose.is_continuation else goal_of(spec)
     for name in dict.fromkeys((*_PULL_REQUEST.findall(goal), *find_unseen_branches(goal, source))):
         yield f"agents don't get {name!r}. If they need it, check it out, or give its diff with --attach"

@@ -1,4 +1,4 @@
-"""Lets a check that raises `BadInput` take part in a list of problems."""
+"""Turns a function that raises `BadInput` into one that yields the error, for a list of a job's problems."""
 
 from collections.abc import Callable, Iterator
 

@@ -1,4 +1,7 @@
-"""Prepares a job for its convoy.toml, and checks its `goals` as far as that is possible without that file."""
+"""Validates a job's `goals`, and records what the git worker needs to fill in the job from convoy.toml.
+
+The goals are checked only as far as that is possible without that file.
+"""
 
 from collections.abc import Iterator, Mapping
 
@@ -16,7 +19,11 @@ from codeconvoy.workers.project_settings.goal_settings import check_agents
 
 
 def resolve_goals(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
-    """Record in a job which agents its convoy.toml may name, since git workers need no roles file."""
+    """Return a job's spec with the fleet's coding agents, and the names of the settings that it overrides.
+
+    The git worker needs these when it reads convoy.toml, which may name an agent, and it may have no roles
+    file.
+    """
     if not spec.goals:
         return _resolve_named_agents(spec, roles)
     given = spec.given or GivenSettings(names=_changed_fields(spec))

@@ -81,7 +81,9 @@ def load(path: Path) -> JobSpec:
 
 
 def absolute(spec: JobSpec, directory: Path) -> JobSpec:
-    """The spec with a local repository as an absolute path: a worker runs somewhere else.
+    """Return a job's spec with the path of a local repository made absolute, starting from `directory`.
+
+    A worker has another working directory.
 
     Raises:
         BadInput: the repository is neither a path nor a URL, or this fleet would take it for its own project.

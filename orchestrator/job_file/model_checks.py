@@ -65,9 +65,10 @@ def _effort_problems(field: str, name: str, effort: str, roles: Mapping[str, Rol
 
 
 def require_model(role: Role, chosen: Collection[str]) -> None:
-    """Refuse an agent that has no model of its own, unless its role names one, or the job has `chosen` one.
+    """Raise `BadInput` if a coding agent has no default model, and neither its role nor the job names one.
 
-    That is not the job's fault: a worker on another machine may have its own roles file.
+    `chosen` has the roles for which the job names a model. The error is about the role, and not about the
+    job: a worker on another machine may have its own roles file.
     """
     if _needs_model(role) and not (role.model or role.name in chosen):
         preset = preset_of_role(role)
@@ -77,7 +78,10 @@ def require_model(role: Role, chosen: Collection[str]) -> None:
 
 
 def efforts_of_shell(spec: JobSpec, roles: Iterable[Role], environment: Mapping[str, str]) -> dict[str, str]:
-    """Return the efforts that a user's variables give to the agents for which a job has none."""
+    """Return the reasoning effort that the user's environment sets for each role for which the job sets none.
+
+    An example of such a variable is CLAUDE_CODE_EFFORT_LEVEL.
+    """
     if spec.given and "effort" in spec.given.names:
         return {}
     efforts = {}

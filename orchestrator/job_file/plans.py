@@ -19,9 +19,10 @@ _HINT = "# Each task's agent also gets `goal` and `contract`. A task may have it
 
 
 def resolve_planner(spec: JobSpec, roles: Mapping[str, Role]) -> JobSpec:
-    """Record in a job whether its planner is a coding agent, since the fold can't look up roles.
+    """Set `plans_goals` in a job's spec if its planner is a coding agent, since the fold can't look up roles.
 
-    Such a planner also does the tasks, unless the job names other roles. The default roles need a path.
+    Such a planner also does the planned tasks, unless the job names other roles for them. The default roles
+    can't do them, since they only edit a named file.
     """
     if spec.goals:  # its planner is chosen with its settings
         return spec
@@ -76,7 +77,7 @@ def planning_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadI
 
 
 def planned_job(job: JobState) -> JobSpec:
-    """Return the job that carries out another job's plan.
+    """Return the spec of a new job whose tasks are those that the planner of `job` has planned.
 
     Raises:
         BadInput: that job has no plan.
@@ -115,7 +116,7 @@ def job_file_text(spec: JobSpec) -> str:
 
 
 def plan_text(goal: str, tasks: Sequence[TaskSpec], contract: str = "") -> str:
-    """Return the part of a job file that a person edits."""
+    """Return a plan as YAML for a person to edit: the goal, the contract and the tasks."""
     steps = [
         dict(
             sorted(_without_defaults(task).items(), key=lambda field: (field[0] != "id", field[0] == "goal"))

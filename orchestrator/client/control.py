@@ -252,7 +252,7 @@ class JobControl:
         with reserve(self.settings, (), self.on_note, job_id, lingers=self.lingers) as grant:
             if grant is None and self.settings.notify:
                 self.on_note(
-                    "Note: only a watch, or a `convoy up` that was started with it, runs CONVOY_NOTIFY"
+                    "Note: CONVOY_NOTIFY runs only while you watch the job, or if `convoy up` has it set"
                 )
 
     def detach(self, job: AttendedJob) -> tuple[str, str]:

@@ -224,7 +224,7 @@ class MergeCommand:
             awaited.runner_seen_at = self._now()
         elif self._now() >= awaited.runner_seen_at + NO_RUNNER_MS:
             reason = f"no runner has checked its merge within {duration(NO_RUNNER_MS / 1000)}"
-            raise Unavailable("runner", reason, "Check that one of this release runs: convoy doctor")
+            raise Unavailable("runner", reason, "Check that one of this version is running: convoy doctor")
 
     async def _merge(
         self, listed: ListedPull, record: PullRecord, seen: PullObservation

@@ -169,7 +169,7 @@ def read_job(path: Path, options: JobOptions, cache: Path, warn: Warn, here: Pat
         if options.get(name):
             raise BadInput(f"--{name}", f"{str(path)!r} has its own tasks", "Leave out the job file")
     if spec.internet and not options.get("internet"):  # the file may be a repository's
-        raise BadInput("internet", "a file can't open the web to agents", "Use `convoy run --internet`")
+        raise BadInput("internet", "a job file can't give agents web access", "Use `convoy run --internet`")
     includes = options.get("include_uncommitted", False)
     own = JobDefaults(**{name: getattr(spec, name) for name in CHECK_SETTINGS})
     chosen = _over_defaults(own, options)

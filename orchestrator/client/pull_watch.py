@@ -37,7 +37,9 @@ class PullPatience:
         url = record.link.url
         if self._seconds(self._unpolled_since, url, lasts=not is_polled) > NO_POLLER_SECONDS:
             reason = f"no git worker has looked at {url} for {duration(NO_POLLER_SECONDS)}"
-            raise Unavailable("git worker", reason, "Check that one of this release runs: convoy doctor")
+            raise Unavailable(
+                "git worker", reason, "Check that one of this version is running: convoy doctor"
+            )
         is_unknown = is_stale or record.report.stage is PullStage.UNKNOWN
         if self._seconds(self._unknown_since, url, lasts=is_unknown) > OUTAGE_SECONDS:
             reason = f"the state of {url} has been unknown for {duration(OUTAGE_SECONDS)}"

@@ -13,7 +13,9 @@ _MAX_NUMBER = 1_000_000
 
 def group_problems(group: GroupSpec) -> Iterator[BadInput]:
     if not NAME.fullmatch(group.name):
-        remedy = "Use up to 40 letters, digits, - and _, and not only 0-9 and a-f, as a job's id does"
+        remedy = (
+            "Use up to 40 letters, digits, - and _. A name of only 0-9 and a-f would look like a job's id"
+        )
         yield BadInput("group.name", f"{group.name[:100]!r} is not a group's name", remedy)
     for name, least in (("usd", 0), ("max_targets", 1), ("max_pull_requests", 0), ("pilot", 0)):
         if not least <= (value := getattr(group, name)) <= _MAX_NUMBER:

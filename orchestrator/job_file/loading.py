@@ -485,5 +485,5 @@ def _test_command(command: str) -> Iterator[BadInput]:
         yield BadInput("test_command", "{path} is missing", "Put it where the path of the test file belongs")
     if "PYTHONPATH=" in command and "$PYTHONPATH" not in command:
         # The sandbox has the reporter of tests there.
-        reason = "without the PYTHONPATH that is there, no test can be reported as passed"
+        reason = "it replaces the sandbox's PYTHONPATH, so no test can be reported as passed"
         yield BadInput("test_command", reason, "Add to it: PYTHONPATH=src:$PYTHONPATH")

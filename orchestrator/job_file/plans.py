@@ -57,7 +57,7 @@ def _shared_text_problems(spec: JobSpec) -> Iterator[BadInput]:
             reason = f"it has {len(text):,} characters, but the steps of a plan can get only {limit:,}"
             yield BadInput(field, reason, "Move it into a file of the repository, and name that")
     if spec.contract and (spec.goals or spec.until):
-        yield BadInput("contract", "`goals` and `until` make no plan that could share it", "Use `tasks`")
+        yield BadInput("contract", "a job with `goals` or `until` can't have one", "Use `tasks`")
 
 
 def planning_problems(spec: JobSpec, roles: Mapping[str, Role]) -> Iterator[BadInput]:

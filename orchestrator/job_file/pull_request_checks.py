@@ -118,4 +118,5 @@ def _remote_problems(repository: str, remote: str, fork: str) -> Iterator[BadInp
         yield BadInput("pull_request.remote", reason, "Give the URL of the repository for the pull request")
     if fork:
         remedy = "Give the fork's URL as `repository`, and the original's as `pull_request.remote`"
-        yield BadInput("pull_request.fork", "a repository that is given as a URL gets the branch", remedy)
+        reason = "`repository` is a URL, so the branch is pushed there, and not to another fork"
+        yield BadInput("pull_request.fork", reason, remedy)

@@ -102,7 +102,7 @@ def test_a_shared_worker_refuses_the_web_before_any_call(place):
     assert ended["status"] == "failed"
     assert "the worker of role codex does not allow it" in ended["reason"]
     by_file = place.fleet.convoy("run", place.fleet.job_file({**job, "internet": True}))
-    assert "a file can't open the web" in by_file.err
+    assert "a job file can't give agents web access" in by_file.err
     assert not place.server.asked
 
 

@@ -127,7 +127,8 @@ class NextJob:
         tasks = (latest[change.task_id][1].task for change in changes if change.task_id in latest)
         authors = [task.task_id for task in tasks if kind_of(task.work).takes_messages]
         if not authors:
-            raise BadInput("target", "no author of its work takes messages", "Drop it, or change it by hand")
+            reason = "none of the agents that wrote its changes can take a message"
+            raise BadInput("target", reason, "Drop it, or change it by hand")
         texts = [NEW_RULE] if self.target.lacking_rules(self.group.told) else []
         if self.target.lacks_goal:
             texts += [NEW_GOAL, goal_of(await read_wanted(self.fleet.jobs(), self.target))]

@@ -129,7 +129,7 @@ async def _has_clean_base(
         base = await asyncio.to_thread(fetch_base, source, spec.pull_request, os.environ, follows_user=True)
         return not (await survey(replace(spec, ref=base.source.commit), settings)).problems
     except ConvoyError as error:
-        on_note(f"Note: they can't be counted on this machine, so the work is carried over: {error}")
+        on_note(f"Note: the problems can't be counted here, so the earlier work is carried over: {error}")
         return False
 
 

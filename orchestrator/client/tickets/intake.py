@@ -295,9 +295,8 @@ class _Poll:
         if seen.is_wanted and seen.labelling is None:
             raise Unavailable("label", "the forge does not show who has added it", "Add it again")
         if seen.is_wanted and seen.shown_event:
-            self._intake.on_news(
-                name, "Skipped: another group has had it, or it was pruned. To take it, add the label again"
-            )
+            reason = "another group has handled this label, or the ticket was pruned"
+            self._intake.on_news(name, f"Skipped: {reason}. To start work, add the label again")
 
     async def _users_of(self, forge: Forge) -> TrustedUsers:
         if forge.url not in self._users:

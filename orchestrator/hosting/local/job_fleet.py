@@ -349,7 +349,7 @@ def _report_capacity(settings: Settings, running: Collection[str], parallel: int
     slots = sum(role.concurrency for name, role in roles_of(settings).items() if name in running)
     if 0 < slots < parallel:
         on_note(
-            f"Note: running workers keep their size, so they may run only {slots} agents at once. "
+            f"Note: the workers have started already, and may run only {slots} agents at once. "
             f"For {parallel}, start them with CONVOY_PARALLEL={parallel}"
         )
 

@@ -19,7 +19,7 @@ def decide_budget(group: JobGroup, asked_usd: float) -> float:
 
 
 def is_funded_again(group: JobGroup, target: GroupTarget) -> bool:
-    """Return whether the group's budget has stopped a target, and has been raised since."""
+    """Return whether a target that ran out of its group's budget goes on, since the budget was raised."""
     job = target.current
     if not job.obstacles.spent_group or job.has_succeeded or target.is_stopped:
         return False

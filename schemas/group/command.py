@@ -1,4 +1,4 @@
-"""Compares a repeated command with the earlier one, and gives a target's jobs the wanted options."""
+"""Handles a repeated `convoy run --each`: compares its options with the earlier ones, and applies them."""
 
 import json
 from collections.abc import Collection, Mapping
@@ -45,7 +45,10 @@ _DERIVED = ("ref", "given", "target", "lock_files")
 
 
 def options_of(goal: str, options: Mapping[str, object]) -> dict[str, str]:
-    """Return the options that a command names, as in `StatedCommand`."""
+    """Return the goal and the given options of a `convoy run --each`, as JSON texts by flag.
+
+    That is the form of `StatedCommand.options`, such as `{"GOAL": '"Fix it"', "--pr": "true"}`.
+    """
     named = {GOAL: json.dumps(goal, ensure_ascii=False)}
     for name, value in options.items():
         if value or _is_switched_off(name, value):
@@ -68,7 +71,11 @@ def check_agent_setup(flags: Collection[str]) -> None:
 
 
 def infer_options(spec: JobSpec, now: Mapping[str, str]) -> dict[str, str]:
-    """Return the options of a group that has recorded none. Those that a job does not show are as `now`."""
+    """Reconstruct the options of the command that started a group which has not recorded them.
+
+    They are read from `spec`, one of the group's jobs. An option that a job does not show is taken from
+    `now`, the options of the present command.
+    """
     pull = spec.pull_request
     shown = {
         "until": spec.finder,
@@ -92,7 +99,10 @@ def describe_difference(before: Mapping[str, str], now: Mapping[str, str]) -> li
 
 
 def check_difference(before: Mapping[str, str], now: Mapping[str, str]) -> None:
-    """Raise `BadInput` for an option that work which has begun can't follow."""
+    """Raise `BadInput` if a repeated command changes an option that can't change once work has begun.
+
+    `before` and `now` are the options of the two commands, by flag.
+    """
     remedy = "Nothing was changed. Repeat it as it was, or choose another --name"
     for flag in _flags(InGroup.PERMANENT):
         if flag in before and flag not in now:
@@ -116,7 +126,10 @@ def ci_of(spec: JobSpec) -> CiSpec | None:
 
 
 def with_merge_switch(spec: JobSpec, switch: CiSpec) -> JobSpec:
-    """Return a job with `--merge` as in `switch`. Only turning it on gives the job `--ci`."""
+    """Return the job with the `--merge` and `--merge-method` of `switch`.
+
+    A job without `--ci` gets `--ci` only if `switch` turns `--merge` on.
+    """
     pull = spec.pull_request
     if pull is None or not (pull.ci or switch.merge):
         return spec
@@ -125,7 +138,11 @@ def with_merge_switch(spec: JobSpec, switch: CiSpec) -> JobSpec:
 
 
 def asks_for_same(before: JobSpec, now: JobSpec, *, has_changes: bool) -> bool:
-    """Compare two first jobs of a target. Work that `has_changes` follows convoy.toml by itself."""
+    """Return whether a repeated command asks for the same job for a target as the earlier command.
+
+    If the target `has_changes`, the settings from convoy.toml are not compared, since work that exists
+    follows that file anyway.
+    """
     # `switch_merging` changes that option without a job, whose push could cost an approval.
     before = with_merge_switch(before, CiSpec(merge=False))
     now = with_merge_switch(now, CiSpec(merge=False))
@@ -134,7 +151,11 @@ def asks_for_same(before: JobSpec, now: JobSpec, *, has_changes: bool) -> bool:
 
 
 def as_wanted(spec: JobSpec, wanted: JobSpec) -> JobSpec:
-    """Return a waiting job with the wanted options. One that continues earlier work keeps its tasks."""
+    """Return the waiting job `spec` with the options of `wanted`, the job of the user's latest command.
+
+    The job keeps its identity, such as its repository and branch. If it continues earlier work, it also keeps
+    its tasks.
+    """
     wanted = replace(wanted, labels=spec.labels | wanted.labels)
     if not spec.purpose.is_continuation:
         return _keeping(spec, wanted, _IDENTITY)

@@ -10,7 +10,11 @@ _NUMBER = re.compile(r"\b(?:[0-9a-f]{7,}|\d[\d,.]*)\b")
 
 
 def failure_of(job: JobState) -> str:
-    """Return a digest of why a job has failed, without its own names and numbers; empty if it has not."""
+    """Return a digest of the reason why a job has failed; empty if the job has not failed.
+
+    URLs, numbers and the job's own names, such as its repository, are left out. So two targets that fail in
+    the same way get the same digest.
+    """
     spec = job.spec
     if spec is None or not job.ended or job.status in (JobStatus.SUCCEEDED, JobStatus.CANCELLED):
         return ""

@@ -38,7 +38,10 @@ def fold(record: GroupRecord, fact: GroupFact) -> GroupRecord:
 
 
 def merge(record: GroupRecord, part: GroupRecord) -> GroupRecord:
-    """Add a part to a record. If both have the same version of a field, the part's applies."""
+    """Return a group's record with the fields of `part`, a partial record from one fact, merged in.
+
+    The later version of each field applies. If both versions are equal, the value of `part` applies.
+    """
     limits, stated_at = _merge_limits(record, part)
     command = record.command or part.command
     if record.command and part.command:
@@ -56,7 +59,10 @@ def merge(record: GroupRecord, part: GroupRecord) -> GroupRecord:
 
 
 def keep_budget(record: GroupRecord) -> GroupRecord:
-    """Return the record of a group whose last job is erased."""
+    """Return what stays of a group's record once its last job is erased: the budget and the totals.
+
+    Nothing stays if the group had no tickets, and has no budget or has spent nothing.
+    """
     limits = record.limits
     totals = record.totals
     if limits is None or not (totals.has_tickets or (limits.usd and totals.spent.usd)):
@@ -66,7 +72,10 @@ def keep_budget(record: GroupRecord) -> GroupRecord:
 
 
 def compute_revision(record: GroupRecord) -> str:
-    """Return a text that changes whenever the record may call for another job."""
+    """Return a text that changes whenever a group gets new limits, a new command or a new rule.
+
+    After such a change, the fleet has to check whether a target needs another job.
+    """
     if record.stated_at <= 0 and record.command is None and not record.told:
         return ""
     number = record.command.number if record.command else 0

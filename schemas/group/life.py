@@ -1,10 +1,11 @@
 """Decides the state of each target of a group, who acts next, and what the fleet does about it.
 
-`plan_group` compares what users want with what the jobs and pull requests show. It remembers nothing, so a
-fleet that has missed any number of changes catches up with one look. Every screen prints its result.
+`plan_group` compares what users want with what the jobs and pull requests show. It keeps no state, so a fleet
+that has missed any number of changes catches up with one call. Every screen prints the result of that call.
 
-A job gets the wanted options and the rules when it is admitted. So no waiting job is ever outdated, whoever
-has planned it. A job at work ends as it began, and the next one brings its work up to date.
+A job gets the latest options and the group's rules for agents when it is admitted, that is, allowed to begin.
+So a waiting job is never outdated, whoever has planned it. A running job keeps the options with which it
+began, and the target's next job brings the work up to date.
 """
 
 from collections import Counter
@@ -37,7 +38,7 @@ _LOOKS = (TargetRequest.LOOK, TargetRequest.RETRY, TargetRequest.UPDATE)
 
 
 class Limit(StrEnum):
-    """The limit that keeps a job waiting."""
+    """The reason why a group's job may not begin yet, such as too many running targets."""
 
     TARGETS = "targets"
     PILOT = "pilot"
@@ -58,13 +59,13 @@ class NextActor(StrEnum):
 
 
 class AdmitJob(NamedTuple):
-    """Let a waiting job begin, with the wanted options and the rules."""
+    """The action that lets a group's waiting job begin, with the latest options and the rules for agents."""
 
     job_id: str
 
 
 class CancelJob(NamedTuple):
-    """Cancel a job that the fleet has started for a target that is now dropped or stopped."""
+    """The action that cancels an open job, because a user has dropped or stopped its target."""
 
     job_id: str
 
@@ -77,7 +78,7 @@ class StartJob(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class TargetStep:
-    """The state of a target, and the one thing to do before deciding again."""
+    """The state of a group's target, who has to act on it, and the fleet's next action, if there is one."""
 
     state: TargetState
     next_actor: NextActor
@@ -123,7 +124,10 @@ _DUE = TargetStep(TargetState.WAITING, NextActor.FLEET, "for a git worker")
 
 
 def plan_group(group: JobGroup, pulls: Mapping[str, PullRecord]) -> dict[str, TargetStep]:
-    """Return a step for each target. `pulls` has the records of the group's pull requests, by URL."""
+    """Return the state of each target of a group, with the fleet's next action for it, by target.
+
+    `pulls` has the records of the group's pull requests, by URL.
+    """
     steps = {name: _step_of(group, target, pulls) for name, target in group.targets.items()}
     room = _Room(group, pulls, steps)
     waiting = (job for job in group.members if job.is_waiting)
@@ -147,7 +151,10 @@ def plan_group(group: JobGroup, pulls: Mapping[str, PullRecord]) -> dict[str, Ta
 
 
 def plan_resumption(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> StartCause | None:
-    """Return the job for a user who retries this very target, also a dropped or closed one."""
+    """Return which kind of job to start if a user retries this one target; None if there is nothing to do.
+
+    This also applies to a target that was dropped, or whose pull request was closed.
+    """
     outcome = _outcome_of(target, pulls)
     if outcome.is_done:
         return StartCause.AFRESH if target.has_finder or outcome.state is TargetState.CLEAN else None
@@ -159,7 +166,7 @@ def plan_resumption(target: GroupTarget, pulls: Mapping[str, PullRecord]) -> Sta
 
 
 def needs_command(steps: Mapping[str, TargetStep]) -> bool:
-    """Return whether no job works or starts until a user gives a command."""
+    """Return whether a group is at a standstill: none of its jobs runs or starts without a user's command."""
     return not any(step.is_busy or step.limit is Limit.PULL_REQUESTS for step in steps.values())
 
 
@@ -357,9 +364,10 @@ def _is_paused(group: JobGroup, steps: Mapping[str, TargetStep]) -> bool:
 
 
 class _Room:
-    """The use of a group's limits. A job at work counts for the pilot and as an open pull request.
+    """Tracks how much of a group's limits is in use, to decide which waiting job may begin.
 
-    One that only counts costs nothing and opens none, so it needs only a place among the targets at work.
+    A running job counts for the pilot, and as an open pull request. A job that only runs the finder costs
+    nothing and opens no pull request, so it counts only against `max_targets`.
     """
 
     def __init__(

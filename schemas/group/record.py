@@ -52,7 +52,10 @@ class MemberPull(msgspec.Struct, frozen=True):
 
 
 class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The part of a job that its group needs. The index of jobs holds it, also after the job is archived."""
+    """A summary of one job, with the fields that the decisions about its group need.
+
+    The index of jobs stores this summary, also after the job is archived.
+    """
 
     job_id: str
     target: str
@@ -138,14 +141,17 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     @property
     def statement(self) -> GroupRecord:
-        """The part of the group's record that was submitted with this job."""
+        """The part of the group's record that this job contributes, such as the limits in its submission."""
         return msgspec.structs.replace(
             self.old_copy, limits=self.group, stated_at=self.stated_at, is_approved=self.is_approved
         )
 
     @property
     def has_left(self) -> bool:
-        """Whether it is outside its group's working set."""
+        """Whether the job is counted in its group's totals, and has not changed since.
+
+        Such a job is no longer among those that are read for the group.
+        """
         return self.finished is not None and self.finished.revision == self.revision
 
     @property
@@ -158,7 +164,7 @@ class GroupMember(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
     @property
     def has_work(self) -> bool:
-        """Whether it has spent money or made changes."""
+        """Whether the job has spent money or landed changes."""
         return self.has_changes or self.ledger.total.usd > 0
 
     @property
@@ -184,13 +190,13 @@ def target_of(spec: JobSpec) -> str:
 
 
 def ticket_digest(spec: JobSpec) -> str:
-    """Identify a job's target among those of all groups and owners."""
+    """Return a hash of a job's owner, group and target, which identifies the target in the whole fleet."""
     group = spec.group.name if spec.group else ""
     return ids.sha256(ascii((spec.owner, group, target_of(spec))).encode())[:32]
 
 
 def with_ticket_workspace(spec: JobSpec) -> JobSpec:
-    """Give a ticket that names no workspace one that no other ticket shares."""
+    """Return a ticket's job with a workspace name that no other ticket has, unless the job names one."""
     if spec.workspace or not spec.ticket or spec.group is None:
         return spec
     digest = ticket_digest(spec)[:8]
@@ -347,12 +353,12 @@ class GroupTarget:
 
     @property
     def latest(self) -> GroupMember:
-        """The job whose log gets the wishes for the target."""
+        """The target's newest job. Users' requests for the target are written to this job's log."""
         return self.jobs[-1]
 
     @property
     def ticket(self) -> str:
-        """Its key, if it has a goal of its own."""
+        """The ticket's key, such as `SHOP-12`; empty if the target is not a ticket."""
         return self.latest.ticket
 
     @property
@@ -361,32 +367,35 @@ class GroupTarget:
 
     @cached_property
     def progress(self) -> IssueProgress:
-        """How far the intake has followed its issue."""
+        """The labels and comments of the target's issue that `convoy tickets` has handled so far."""
         of_jobs = (job.progress.joined(job.issue.progress) for job in self.jobs if job.issue)
         return reduce(IssueProgress.joined, of_jobs, IssueProgress())
 
     @property
     def reading(self) -> IssueReading:
-        """What its agent has got of its issue. On an older log, that is the goal, and has the number 0."""
+        """The parts of the target's issue that were passed to its agent.
+
+        An older log does not record them. The result then describes the goal, and has the number 0.
+        """
         if (issue := self.issue) is None or self.progress.reading.event == issue.event:
             return self.progress.reading
         return IssueReading(event=issue.event, digest=issue.digest, missing_files=issue.left_out)
 
     @property
     def needs_approval(self) -> bool:
-        """Whether its goal is an outsider's text that no writer has accepted."""
+        """Whether an untrusted user wrote the ticket's text, and nobody with write access has approved it."""
         return self.issue is not None and bool(self.issue.doubt) and self.progress.approved < self.issue.event
 
     @property
     def blockers(self) -> tuple[str, ...]:
-        """The work that it depends on, until all of that is merged."""
+        """The issues and pull requests that the ticket depends on; empty once all of them are merged."""
         if self.issue is None or self.progress.unblocked >= self.issue.event:
             return ()
         return self.issue.depends_on
 
     @cached_property
     def attempt(self) -> Sequence[GroupMember]:
-        """The jobs since the target last began at its base."""
+        """The target's jobs since it last started afresh from its base branch, in a new workspace."""
         start = 0
         for index, (before, job) in enumerate(pairwise(self.jobs), 1):
             if not job.is_continuation and job.workspace != before.workspace:
@@ -395,7 +404,11 @@ class GroupTarget:
 
     @cached_property
     def current(self) -> GroupMember:
-        """The job that gives the target its state. A follow-up that succeeds hides no unfinished work."""
+        """The job that gives the target its state: the open job, or else usually the latest one.
+
+        If the latest job is a follow-up that has succeeded, an earlier job with unfinished work counts
+        instead.
+        """
         latest = self.latest
         if latest.is_follow_up and latest.has_succeeded:
             retried = {job.retry_of for job in self.jobs}
@@ -418,7 +431,10 @@ class GroupTarget:
 
     @cached_property
     def workspace(self) -> str:
-        """The workspace that holds the work. That moves on if its pull request has ended without it."""
+        """The name of the workspace that holds the target's work now.
+
+        If a pull request ends without some of the work, that work moves to another workspace.
+        """
         return next((job for job in reversed(self.attempt) if job.commit), self.latest).workspace
 
     @cached_property
@@ -431,7 +447,7 @@ class GroupTarget:
 
     @property
     def present_pull(self) -> MemberPull | None:
-        """The pull request of `workspace`."""
+        """The pull request of the target's present workspace; None if that workspace has none."""
         return next((job.pull for job in reversed(self._present) if job.pull), None)
 
     @property
@@ -453,18 +469,21 @@ class GroupTarget:
 
     @property
     def is_just_set_up(self) -> bool:
-        """Whether it has got its settings, and the work with them is still to be admitted."""
+        """Whether a setup job has found the target's settings, and no job has begun the work with them."""
         return next((job for job in reversed(self.jobs) if not job.is_waiting), self.latest).has_settings
 
     @property
     def may_have_stale_settings(self) -> bool:
-        """Whether it has failed after a setup, before any agent. Its base may have moved since."""
+        """Whether the target has failed after its setup job, and before any agent has worked.
+
+        The base branch may have moved since the setup, so the settings that it found may be outdated.
+        """
         has_failed = self.current.status is JobStatus.FAILED and not self.current.only_counts
         return has_failed and self.last_setup is not None and not any(job.has_work for job in self.attempt)
 
     @property
     def has_uncounted_retry(self) -> bool:
-        """Whether a user has begun it again at its base, and that has failed before its finder could run."""
+        """Whether a user has restarted the target at its base, and that job failed before its finder ran."""
         has_begun = self.base_problems is not None or any(job.has_work for job in self.attempt)
         is_retry = self.attempt[0].is_resumption and self.has_finder
         return is_retry and not (has_begun or self.current.has_succeeded)
@@ -475,7 +494,7 @@ class GroupTarget:
 
     @property
     def base_problems(self) -> int | None:
-        """The count on the base when the target last began there."""
+        """The number of problems that the finder listed on the base at the target's last fresh start."""
         return next((job.first_count for job in self.attempt if job.first_count is not None), None)
 
     @property
@@ -484,13 +503,16 @@ class GroupTarget:
 
     @property
     def further_pulls(self) -> int:
-        """The number of times in a row that the fleet has begun again after a merge."""
+        """How many times in a row the fleet has restarted the target, because a merge had left problems."""
         starts = (job for job in reversed(self.jobs) if not (job.is_continuation or job.only_counts))
         return len([*takewhile(lambda job: job.cause is StartCause.AFTER_MERGE, starts)])
 
     @cached_property
     def request_holder(self) -> GroupMember:
-        """The job that has the pending request, if there is one. An upkeep's job serves none."""
+        """The job whose log holds the user's pending request for the target, if there is one.
+
+        A job that only looks after a pull request fulfils no request, so it hides no earlier one.
+        """
         asked = (
             job for job in reversed(self.jobs) if job.request is not TargetRequest.NONE or not job.is_upkeep
         )
@@ -498,7 +520,10 @@ class GroupTarget:
 
     @property
     def request(self) -> TargetRequest:
-        """The pending request. A retry does not reach a failure that has come after it."""
+        """The user's request for the target that no job has fulfilled yet, such as `RETRY`.
+
+        A request to retry does not apply to a job that has failed only after the request.
+        """
         holder = self.request_holder
         if holder.request is TargetRequest.RETRY and holder is not self.latest:
             then = GroupTarget(self.jobs[: self.jobs.index(holder) + 1])
@@ -514,7 +539,10 @@ class GroupTarget:
 
     @property
     def is_dropped(self) -> bool:
-        """Whether it is left out. A producer that cancels one of its jobs keeps its other open ones."""
+        """Whether a user has taken the target out of the group.
+
+        If a program cancels one job that it has submitted, the target stays while others of them are open.
+        """
         return TargetRequest.DROP in self._requests and all(
             job.status.ended or job.is_by_fleet or job.request is TargetRequest.DROP for job in self.jobs
         )
@@ -525,7 +553,7 @@ class GroupTarget:
 
     @cached_property
     def holder(self) -> GroupMember:
-        """The job whose state has the wanted spec."""
+        """The job that stores the target's latest options, in `Membership.wanted_spec`."""
         return max(self.jobs, key=lambda job: job.wanted.number)
 
     @property
@@ -534,12 +562,15 @@ class GroupTarget:
 
     @property
     def merge_switch(self) -> CiSpec | None:
-        """The settings of the latest command that has turned `--merge` on or off."""
+        """The CI settings of the latest command that has turned `--merge` on or off; None if none has."""
         return next((job.merge_switch for job in reversed(self.jobs) if job.merge_switch), None)
 
     @property
     def is_outdated(self) -> bool:
-        """Whether the wanted options are still to be applied. A fix or an update does not ask for CI."""
+        """Whether a repeated command has changed the target's options, and no job has applied them yet.
+
+        A follow-up that only fixes or updates the work does not count, since it does not ask for CI.
+        """
         own = (
             job for job in self.attempt if not job.is_follow_up or job.cause not in (None, StartCause.UPDATE)
         )
@@ -547,13 +578,13 @@ class GroupTarget:
 
     @property
     def lacks_goal(self) -> bool:
-        """Whether its authors have worked for an earlier goal, and have not got the present one."""
+        """Whether the user has changed the target's goal, and its agents have only got the earlier goal."""
         first = next((job for job in self.attempt if job.has_work), self.latest)
         told = (job.planned_version for job in self.attempt if job.cause is StartCause.INSTRUCT)
         return max((first.version, *told)) < self.wanted.goal_since
 
     def lacking_rules(self, rules: Sequence[str]) -> list[str]:
-        """Return those rules that an author of its work has not got."""
+        """Return those of the user's `rules` that some agent which has changed the target has not got."""
         lacking: set[str] = set()
         for job in self.attempt:
             if job.cause is StartCause.INSTRUCT:
@@ -572,7 +603,10 @@ class GroupTarget:
 
     @property
     def budget_usd(self) -> float:
-        """The amount for a ticket's whole life; 0: none. Only a job with a higher budget raises it."""
+        """The dollars that all jobs of a ticket may cost together; 0: no limit.
+
+        That is the highest budget among the jobs, so only a job with a higher budget raises it.
+        """
         budgets = [job.budget_usd for job in self.jobs if job.budget_usd is not None]
         return max(budgets) if budgets and budgets[0] else 0.0
 
@@ -599,7 +633,10 @@ class JobGroup:
 
     @cached_property
     def record(self) -> GroupRecord:
-        """The record, with the submissions that a git worker has yet to add to it."""
+        """The group's stored record, merged with what its jobs contribute, such as their limits.
+
+        A git worker adds those parts to the stored record only later.
+        """
         parts = (*self.old_histories, self.stored, *(member.statement for member in self.members))
         return reduce(merge, sorted(parts, key=lambda part: part.stated_at))
 
@@ -617,7 +654,7 @@ class JobGroup:
 
     @cached_property
     def spec(self) -> GroupSpec:
-        """The limits, with all rules."""
+        """The group's limits, with all rules for agents, including those that users have added since."""
         limits = self.record.limits
         assert limits is not None, "each job of a group names limits"
         return msgspec.structs.replace(limits, rules=tuple(dict.fromkeys((*limits.rules, *self.told))))
@@ -639,7 +676,7 @@ class JobGroup:
 
     @property
     def unusable(self) -> dict[str, str]:
-        """The targets that have no job, with the reasons."""
+        """The targets for which no job could be submitted, each with the reason."""
         listed = self.record.unusable.reasons.items()
         return {target: reason for target, reason in listed if target not in self.targets}
 
@@ -654,20 +691,23 @@ class JobGroup:
         return round(self.record.totals.spent.usd + sum(uncounted), 9)  # a ledger counts whole billionths
 
     def mark_of(self, member: GroupMember) -> FinishMark | None:
-        """Return the mark of a job that the totals include, also if the job's own log lacks it."""
+        """Return the `FinishMark` of a job whose cost is in the group's totals; None for any other job.
+
+        The totals list the mark before it is written to the job's own log, so both places are read.
+        """
         mark = self.record.totals.marks.get(member.job_id)
         if mark is None or mark.submitted_at not in (None, member.submitted_at):
             return member.finished
         return mark
 
     def counted_state(self, target: GroupTarget) -> str:
-        """Return the state under which the totals count a target; empty if they don't."""
+        """Return the state, such as `merged`, under which the group's totals count a target; else empty."""
         mark = self.mark_of(target.jobs[0])
         return mark.state if mark else ""
 
     @property
     def earlier_tickets(self) -> dict[str, int]:
-        """The number of finished tickets that are not among `targets`, by state."""
+        """The number of finished tickets that are only in the totals, and not in `targets`, by state."""
         present = Counter(map(self.counted_state, self.targets.values()))
         return dict(Counter(self.record.totals.counts) - present)
 
@@ -677,7 +717,7 @@ class JobGroup:
 
     @cached_property
     def pilot(self) -> int:
-        """The number of targets that may have work before a person approves; 0: all."""
+        """The number of targets that may be worked on until a person approves the pilot; 0: no limit."""
         if self.is_approved:
             return 0
         return self.spec.pilot

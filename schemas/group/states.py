@@ -4,7 +4,7 @@ from enum import StrEnum
 
 
 class TargetState(StrEnum):
-    """What has become of a target."""
+    """The state of one target of a group, that is, of one repository, folder or ticket."""
 
     UNUSABLE = "unusable"
     """No job could be submitted for it."""

@@ -1,4 +1,7 @@
-"""Gathers the facts of a target from which `next_step` decides. It needs only the group's record."""
+"""Describes a group's target as `ResultFacts`, from which `next_step` chooses the command to advise.
+
+It needs only the group's record.
+"""
 
 from dataclasses import replace
 
@@ -13,10 +16,13 @@ from codeconvoy.schemas.text.advice import qualify_group
 def gather_target_facts(
     target: GroupTarget, step: TargetStep, row: str = "", *, is_group_working: bool
 ) -> ResultFacts:
-    """Return the facts on a target's stopped or held work.
+    """Return why a target's work has stopped or may not begin, as the facts that `next_step` reads.
 
-    With the name of its `row`, they are for the group's table, where one retry serves all targets.
-    While the group works, its pilot has not ended, and a repository may wait only for a cost estimate.
+    Pass `row`, the target's name in the group's table, if the advice is for that table. There, one retry of
+    the group continues all targets.
+
+    If `is_group_working`, no approval of the pilot is advised, since the pilot has not ended. Nor is a higher
+    budget advised for a repository, which may only be waiting for an estimate of its cost.
     """
     job = target.current
     group = qualify_group(job.owner, job.group.name)

@@ -1,11 +1,13 @@
 """Adds finished tickets and erased jobs to the totals of their group.
 
-Finished tickets leave the working set, so that reading a group takes no longer as they add up. That takes two
-steps, since its jobs are in several partitions. First, the group's record gets the new totals, which list the
-jobs that they now include. Then each of these jobs gets its mark, which takes it out of the group's index.
-Readers apply the listed marks themselves, so a crash in between counts nothing twice.
+Reading a group must not get slower as its finished tickets add up. So their jobs are removed from the group's
+index, and only their sums are kept. That takes two steps, since the jobs are in several Kafka partitions:
 
-A ticket returns if it gets a new job, or if one of its jobs changes.
+1. The group's record gets the new totals, with a `FinishMark` for each job that they now include.
+2. Each of these jobs gets that mark on its own log, which removes the job from the group's index.
+
+Readers apply the marks in the totals themselves, so a crash between the two steps counts nothing twice. A
+ticket returns to the index if it gets a new job, or if one of its jobs changes.
 """
 
 from collections import Counter
@@ -40,7 +42,10 @@ def is_finished(target: GroupTarget, step: TargetStep) -> bool:
 def plan_totals(
     group: JobGroup, pulls: Mapping[str, PullRecord], steps: Mapping[str, TargetStep]
 ) -> Mapping[str, GroupRecorded | TargetChanged]:
-    """Return the facts of the next step, by key."""
+    """Return the next facts that move finished tickets into a group's totals, by their key on `jobs`.
+
+    These are the marks that counted jobs still lack, or else the new totals. Empty: nothing is due.
+    """
     # A fact that came after the erasure would bring a job back.
     erased = {job.target for job in group.members if _is_being_erased(group.mark_of(job))}
     staying = [job for job in group.members if job.target not in erased]
@@ -59,7 +64,10 @@ def plan_totals(
 
 
 def plan_erasure(group: JobGroup, steps: Mapping[str, TargetStep], erased: Set[str]) -> GroupRecorded:
-    """Return the fact after which the group can do without these jobs. Its spending stays the same."""
+    """Return the fact that adds the `erased` jobs to their group's totals, before they are deleted.
+
+    The group's spending thus stays the same without these jobs.
+    """
     uncounted = [job for job in group.members if job.job_id in erased and not job.has_left]
     targets = {job.target: group.targets[job.target] for job in uncounted}
     # Work without an outcome adds its cost, and is counted under no new state.

@@ -1,4 +1,4 @@
-"""Turns a user's command into the facts for the latest job of each target."""
+"""Turns a user's command for a group into `TargetChanged` facts, for the logs of its targets' jobs."""
 
 from msgspec.structs import replace
 
@@ -13,7 +13,12 @@ from codeconvoy.schemas.parts.group_records import TargetRequest, WantedVersion
 def restate(
     target: GroupTarget, step: TargetStep, before: JobSpec, now: JobSpec, commit: str
 ) -> TargetChanged:
-    """Return the wish of a repeated command, which has found the target's base at `commit`."""
+    """Return the fact that records what a repeated `convoy run --each` wants of one target.
+
+    `before` and `now` are the target's jobs by the earlier command and by this one. If they differ, `now`
+    becomes the wanted job. If the target is done, the fact may ask for another run of the finder. `commit` is
+    the present tip of the target's base branch.
+    """
     is_same_count = (target.latest.commit, before.until) == (commit, now.until)
     is_counted = is_same_count and not (target.has_changes or step.needs_retry)
     looks = step.is_done and bool(now.until) and not (is_counted or target.is_stopped)
@@ -28,9 +33,9 @@ def restate(
 
 
 def switch_merging(target: GroupTarget, now: JobSpec) -> dict[str, TargetChanged]:
-    """Return the facts, by job, that give a target the `--merge` of a repeated command, or take it away.
+    """Return the facts, by job id, that turn `--merge` on or off for a target, as the job `now` has it.
 
-    They take effect at once, also during a job, and renew no limit.
+    The facts take effect at once, also while a job runs, and renew no limit.
     """
     before = target.merge_switch or next((job.ci for job in reversed(target.jobs) if job.ci), None)
     wanted = ci_of(now) or CiSpec()
@@ -46,7 +51,11 @@ def switch_merging(target: GroupTarget, now: JobSpec) -> dict[str, TargetChanged
 
 
 def request_all(group: JobGroup, request: TargetRequest) -> dict[str, TargetChanged]:
-    """Return the facts of a request for a group, by job. A failure that is yet to come is not retried."""
+    """Return the facts, by job id, that pass a request such as `RETRY` or `STOP` to a group's targets.
+
+    Dropped targets are left out. A target whose own work is still running gets only `STOP`, unless it was
+    stopped before. So a retry does not apply to a failure that is yet to come.
+    """
     facts = {}
     for target in group.targets.values():
         if target.is_dropped:

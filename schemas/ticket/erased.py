@@ -1,6 +1,7 @@
-"""What stays of an erased ticket: how far its issue was followed, so that only later commands get an answer.
+"""Remembers the last handled label and comment of an issue whose ticket is erased.
 
-That is kept in the keys of a mark of `convoy forget` or `prune`.
+So only later commands on that issue get an answer. The two ids are stored among the keys in the marker that
+`convoy forget` or `convoy prune` writes to Kafka.
 """
 
 from collections.abc import Iterable
@@ -12,7 +13,10 @@ from codeconvoy.schemas.parts.ticket_records import IssueProgress
 
 
 def issue_keys(jobs: Iterable[JobState]) -> frozenset[str]:
-    """Return the keys for those of the jobs that have an issue."""
+    """Return a key `DIGEST EVENT COMMENT` for each job that has an issue, to be kept after the job is erased.
+
+    The digest identifies the issue. The numbers are its last handled label event and comment.
+    """
     keys = set()
     for member in filter(None, map(member_of, jobs)):
         if member.issue is not None:
@@ -25,7 +29,10 @@ def issue_keys(jobs: Iterable[JobState]) -> frozenset[str]:
 def progress_in(
     keys: Iterable[str], owner: str, group: str, issues: Iterable[str]
 ) -> dict[str, IssueProgress]:
-    """Return how far a group's erased jobs have followed each of these issues, if there were any."""
+    """Return the last label event and comment that a group's erased jobs have handled, by issue.
+
+    `keys` come from `issue_keys`. An issue without an erased job is left out.
+    """
     names = {_digest_of(owner, group, issue): issue for issue in issues}
     found: dict[str, IssueProgress] = {}
     for key in keys:

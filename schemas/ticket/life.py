@@ -1,7 +1,7 @@
-"""Decides the next action for a labelled issue. `schemas.group.life` decides all about its jobs.
+"""Decides what `convoy tickets` does next for a labelled issue. `schemas.group.life` decides about its jobs.
 
-`next_action` remembers nothing. Each action leaves a trace on the log or on the issue, and is chosen only
-while that is missing. So an intake that is killed at any point repeats nothing.
+`next_action` keeps no state. Each action leaves a fact on Kafka or a comment on the issue, and is chosen only
+while that is missing. So `convoy tickets` repeats nothing if it is killed at any point.
 """
 
 from collections.abc import Callable, Sequence
@@ -37,7 +37,10 @@ class StartTicket:
 
 @dataclass(frozen=True, slots=True)
 class AcknowledgeLabel:
-    """Write the status comment before a job starts, so that nobody pays for work that can't be reported."""
+    """Post the status comment on an issue before its job starts.
+
+    If the fleet can't comment, no job starts, so nobody pays for work that can't be reported.
+    """
 
     start: StartTicket
 
@@ -56,7 +59,7 @@ class ShowErasure:
 
 @dataclass(frozen=True, slots=True)
 class ResumeTicket:
-    """Continue the target's work, because of a label or a comment."""
+    """Continue a ticket's stopped work, because a user has added the label again or has commented."""
 
     cause: IssueProgress
     message: IssueCommand | None = None
@@ -64,14 +67,14 @@ class ResumeTicket:
 
 @dataclass(frozen=True, slots=True)
 class TellAgent:
-    """Send a comment to the ticket's agent."""
+    """Pass a user's comment on the issue to the ticket's agent, as a message."""
 
     command: IssueCommand
 
 
 @dataclass(frozen=True, slots=True)
 class DropTicket:
-    """Stop the target's work. Its pull request is left to people."""
+    """Drop the ticket, which stops its work. Its pull request is left to people."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,14 +84,14 @@ class RefreshPull:
 
 @dataclass(frozen=True, slots=True)
 class RecordProgress:
-    """Note progress that starts no job."""
+    """Record on the ticket's log that a label, a comment or an approval is handled. No job starts."""
 
     progress: IssueProgress
 
 
 @dataclass(frozen=True, slots=True)
 class RecordEnd:
-    """Note that the issue shows the ticket's end, so that no poll has to read it again."""
+    """Record that the issue's status comment shows the ticket's end, so no poll reads the issue again."""
 
     state: str
 
@@ -121,7 +124,10 @@ _WAITS = {
 
 
 def next_action(seen: SeenIssue, record: TicketRecord | None) -> TicketAction | None:
-    """Return the one thing to do before deciding again; None if the ticket has to wait."""
+    """Return the next action for an issue and its ticket; None if the ticket has to wait.
+
+    The caller carries out that one action, and then calls this function again.
+    """
     for comment in seen.own:
         if comment != seen.comment(comment.key):
             return DeleteComment(comment.id)
@@ -156,7 +162,10 @@ def next_action(seen: SeenIssue, record: TicketRecord | None) -> TicketAction | 
 
 
 def refusal_of(action: StartTicket | ResumeTicket | TellAgent, reason: str) -> IssueNotice:
-    """Return the notice for an action that is impossible. Once it is posted, the action is not chosen."""
+    """Return the comment that explains on the issue why an action can't be carried out.
+
+    Once that comment is posted, `next_action` no longer chooses the action.
+    """
     match action:
         case StartTicket(labelling):
             return IssueNotice(NoticeKind.REFUSED, labelling.event, reason)
@@ -253,7 +262,10 @@ def _answer_late_stop(seen: SeenIssue, record: TicketRecord) -> IssueNotice | No
 
 
 def show_erasure(seen: SeenIssue) -> ShowErasure | None:
-    """Correct the status on an open issue whose jobs are deleted, unless it has been started again."""
+    """Return the action that corrects an open issue's status comment, if the ticket's jobs are erased.
+
+    None if the comment is correct already, or if the ticket has been started again.
+    """
     if seen.erased is None or not seen.is_wanted or seen.shown_event > seen.erased.event:
         return None
     shown = seen.comment(STATUS_KEY)

@@ -17,7 +17,7 @@ _NO_STEP = NextStep(StepKind.NOTHING)
 
 
 class Labelling(NamedTuple):
-    """The latest addition of the label."""
+    """The event in which a user has last added the label that turns an issue into a ticket."""
 
     event: int
     actor: str
@@ -69,7 +69,7 @@ class BlockerState(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SeenIssue:
-    """An issue that could be read completely."""
+    """An issue as `convoy tickets` has just read it: its label, its commands and the fleet's comments."""
 
     is_wanted: bool
     """It is open, and has the label."""
@@ -100,7 +100,7 @@ class SeenIssue:
 
     @property
     def shown_event(self) -> int:
-        """The addition of the label whose job the status comment has shown; 0: none."""
+        """The id of the latest label event that the fleet's status comment on the issue is about; 0: none."""
         return max((comment.event for comment in self.own), default=0)
 
     def comment(self, key: str) -> OwnComment | None:

@@ -14,7 +14,7 @@ STATUS_KEY = "status"
 
 
 class TicketPhase(StrEnum):
-    """The state of a target, as the readers of its issue need it."""
+    """The state of a ticket, as the status comment on its issue shows it."""
 
     UNAPPROVED = auto()
     BLOCKED = auto()
@@ -49,7 +49,7 @@ _PHASES = {
 
 
 class TicketStatus(NamedTuple):
-    """The comment that is edited in place."""
+    """The content of the fleet's status comment on an issue, which is edited whenever that changes."""
 
     phase: TicketPhase
     event: int
@@ -102,7 +102,7 @@ class NoticeKind(StrEnum):
 
 
 class IssueNotice(NamedTuple):
-    """A comment that is written once for its cause."""
+    """A new comment of the fleet on an issue. It is posted only once for each `kind` and `cause`."""
 
     kind: NoticeKind
     cause: int | str
@@ -130,7 +130,10 @@ def phase_of(record: TicketRecord) -> TicketPhase:
 
 
 def list_pending(seen: SeenIssue, record: TicketRecord) -> list[IssueCommand]:
-    """Return the commands that have had no effect yet. Below an open question, a plain comment is one."""
+    """Return the `/convoy` commands on an issue that have not been handled yet, the oldest first.
+
+    While an agent's question is open, a plain comment below that question counts as a command too.
+    """
     commands = list(seen.commands)
     if phase_of(record) is TicketPhase.ASKING:
         for kind in (NoticeKind.QUESTION, NoticeKind.OBSTACLE):

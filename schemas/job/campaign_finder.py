@@ -31,7 +31,7 @@ def quota_of(
     is_groundwork: bool = False,
     earlier_lists: tuple[int, ...] = (),
 ) -> Quota | None:
-    """Return what a job's finder requires of a change; None if the job has none."""
+    """Return the rules by which the gate judges a change with a campaign's finder; None without a finder."""
     finder = finder_of(spec)
     if not finder.command:
         return None
@@ -51,7 +51,7 @@ def is_plain_search(finder: str) -> bool:
 
 
 def repairs_check(spec: JobSpec) -> bool:
-    """Return whether the check runs the finder or its tool, and so is expected to fail at first."""
+    """Return whether a job's check runs the finder or its tool, and so is expected to fail at first."""
     finder = finder_of(spec).command
     check = shell_line(spec.check)
     if finder and finder in check:

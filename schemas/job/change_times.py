@@ -13,7 +13,10 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 
 
 def with_agent_end(state: TaskState, agent_ended_at: int) -> TaskState:
-    """Begin the wait of a task's change at `Worked.agent_ended_at`, unless the wait has begun already."""
+    """Return the task with the time at which its change began to wait: the end of its agent's last turn.
+
+    A time that is set already stays, and a task without a gate gets none.
+    """
     if state.times.began_at or not state.task.terms.is_gated:
         return state
     return msgspec.structs.replace(state, times=state.times.updated(began_at=agent_ended_at))

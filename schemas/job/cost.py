@@ -37,20 +37,29 @@ def shown_cost(job: JobState) -> float:
 
 
 def account_of(job: JobState) -> str:
-    """Return the first of the jobs that share a job's ceiling."""
+    """Return the id of a job's *account*: the first job of its chain of retries, follow-ups and updates.
+
+    All jobs of an account share the operator's ceiling for one job.
+    """
     if job.spec is not None and job.spec.retry.account:
         return job.spec.retry.account
     return job.job_id
 
 
 def costs_by_job(jobs: Sequence[JobState]) -> dict[str, float]:
-    """Return the dollars that some jobs of an account have cost, and the erased ones that they know of."""
+    """Return the dollars that each of these jobs has cost, by job id.
+
+    The result includes the erased jobs whose costs these jobs have recorded in `forgotten_usd`.
+    """
     forgotten = {job_id: usd for job in jobs for job_id, usd in job.forgotten_usd.items()}
     return forgotten | {job.job_id: job.ledger.total.usd for job in jobs}
 
 
 def account_ledger(jobs: Sequence[JobState]) -> Ledger:
-    """Return the spending of an account, from those of its jobs that still exist."""
+    """Return the total spending of a job and of its retries, follow-ups and updates.
+
+    `jobs` are those that still exist. They have recorded the costs of the erased ones.
+    """
     existing = {job.job_id for job in jobs}
     forgotten_usd = sum(usd for job_id, usd in costs_by_job(jobs).items() if job_id not in existing)
     # The oldest job knows the cost of those that were continued or erased before there were accounts.
@@ -75,7 +84,7 @@ def on_account_of(job: JobState, successor: JobSpec) -> JobSpec:
 def round_cost(
     state: TaskState, usage: Usage, author_usd: float, *, has_failed: bool = False
 ) -> float | None:
-    """Return the dollars that a round adds to its job; None if its proposal repeats an earlier one.
+    """Return the dollars that a task's round adds to its job's cost; None if it only repeats a proposal.
 
     Args:
         state: the task before the round was answered.

@@ -29,7 +29,10 @@ def name_step(step_id: str, goal: str) -> str:
 
 
 def has_shared_goal(spec: JobSpec, tasks: Sequence[TaskSpec]) -> bool:
-    """Return whether the job's goal is the spec of these tasks, and not their default or their sum."""
+    """Return whether the job's `goal` is a specification that each of these tasks has to follow.
+
+    It is not if it only stands in for a task's missing goal, or only joins the goals of the tasks.
+    """
     if not (spec.goal and tasks and all(task.goal for task in tasks)):
         return False
     # The goal of `convoy run A B` only joins A and B. The job may have got further goals since.
@@ -37,7 +40,10 @@ def has_shared_goal(spec: JobSpec, tasks: Sequence[TaskSpec]) -> bool:
 
 
 def make_outline(spec: JobSpec, tasks: Sequence[TaskSpec]) -> tuple[str, ...]:
-    """Return a line for each task, if these tasks share a spec or a contract."""
+    """Return a line for each step of a plan, such as `2. docs: Describe it (after api)`.
+
+    The result is empty unless the tasks share the job's goal as their specification, or share a contract.
+    """
     if not (spec.contract or has_shared_goal(spec, tasks)):
         return ()
     if len(tasks) > MAX_PLANNED_TASKS:
@@ -47,13 +53,13 @@ def make_outline(spec: JobSpec, tasks: Sequence[TaskSpec]) -> tuple[str, ...]:
 
 
 def digests_of(tasks: Sequence[TaskSpec], contract: str = "") -> tuple[str, ...]:
-    """Return a digest of each step, and of the contract. They show that a planner has repeated itself."""
+    """Return a hash of each step of a plan and of its contract, to notice if a planner repeats them."""
     texts = [repr((task.id, task.goal, task.needs, task.writes, task.together)) for task in tasks]
     return tuple(ids.sha256(text.encode())[:16] for text in (*texts, contract) if text)
 
 
 def is_in_outline(spec: JobSpec, task: Task) -> bool:
-    """Return whether a task has the goal of a step. A goal that a user has added to the job is none."""
+    """Return whether a task is a step of the job's plan. A goal that a user has added later is not."""
     if not spec.outline or task.carried:
         return False
     title = title_of(task.goal)
@@ -61,7 +67,10 @@ def is_in_outline(spec: JobSpec, task: Task) -> bool:
 
 
 def describe_plan(spec: JobSpec, task: Task) -> list[str]:
-    """Return the paragraphs that the author and the judges of a step all get."""
+    """Return the text about a plan for the agents that write, test or review one of its steps.
+
+    Its paragraphs are the list of steps, the plan's goal and the contract.
+    """
     parts = ["\n".join(("The steps of the plan:", *spec.outline))]
     if spec.goal not in ("", task.goal):
         parts.append(f"The plan's goal, whose rules apply to every step:\n{spec.goal}")

@@ -73,7 +73,7 @@ class TaskStatus(StrEnum):
 
     @property
     def is_open(self) -> bool:
-        """Whether the answer to its round is still to come."""
+        """Whether a task with this status has not ended yet."""
         return self not in _OVER
 
     @property
@@ -240,12 +240,15 @@ class TaskState(_State, frozen=True, kw_only=True):
 
     @property
     def why(self) -> Reason:
-        """The `reason`, with its code if it has one."""
+        """Why the latest round has not landed: `coded_reason` if there is one, or else `reason`."""
         return self.coded_reason or self.reason
 
     @property
     def failed_turns(self) -> int:
-        """The failed turns of the open round, as reported when its proposal was queued or began to merge."""
+        """The number of turns in the open round after which the check has sent the agent's edits back.
+
+        It is as reported when the round's proposal was queued, or began to be merged.
+        """
         facts = (fact for fact in (self.queued, self.merge) if fact and fact.round == self.task.round)
         return max((fact.failed_turns for fact in facts), default=0)
 
@@ -282,7 +285,10 @@ class TaskState(_State, frozen=True, kw_only=True):
 
     @property
     def is_marked_dropped(self) -> bool:
-        """Whether the task was dropped after its last round. Only the step of a plan can be so when done."""
+        """Whether a user has dropped the task, and it has had no round since.
+
+        Unlike `is_dropped`, this can also hold for a task that is done, if that task is a step of a plan.
+        """
         return self.control.dropped_round == self.task.round
 
     @property
@@ -324,7 +330,7 @@ class TaskState(_State, frozen=True, kw_only=True):
 
     @property
     def blocker(self) -> str:
-        """The words of an agent that can't go on without the user; empty if it can."""
+        """The agent's explanation of why it can't go on without the user; empty if it is not blocked."""
         question = self.open_question
         if question is not None and question.is_blocker:
             return question.text
@@ -337,7 +343,7 @@ class TaskState(_State, frozen=True, kw_only=True):
 
     @property
     def unread(self) -> tuple[UserMessage, ...]:
-        """The messages that its agent had not read when it last proposed a change, or asked."""
+        """The user's messages that the task's agent had not read when it last proposed a change or asked."""
         return tuple(message for message in self.task.messages if message.number > self.delivered)
 
     def with_delivered(self, number: int) -> TaskState:
@@ -362,14 +368,14 @@ class TaskState(_State, frozen=True, kw_only=True):
 
     @property
     def waits_for_turn(self) -> bool:
-        """Whether the task's rework or merge waits for another task that works on the same files."""
+        """Whether the task waits for its claim, because another task on the same files goes first."""
         is_held_back = self.status in (TaskStatus.WAITING, TaskStatus.MERGING)
         has_asked = self.claim.status is features.ClaimStatus.WAITING and self.claim.round == self.task.round
         return is_held_back and has_asked
 
     @property
     def holds_turn(self) -> bool:
-        """Whether other reworks of the same files have to wait for this task."""
+        """Whether the task holds a claim on its files, so that other reworks of these files have to wait."""
         return self.claim.status is features.ClaimStatus.HOLDING
 
     @property
@@ -384,12 +390,18 @@ class TaskState(_State, frozen=True, kw_only=True):
 
     @property
     def waits_for_person(self) -> bool:
-        """Whether the round waits for a person, or for the void that ends the wait for a resolution."""
+        """Whether the task waits for a person's answer, vote or resolution of a conflict.
+
+        That still holds while a person's round is being voided.
+        """
         is_given_up = self.status is TaskStatus.VOIDED and self.is_by_person
         return self.status in (TaskStatus.HUMAN, TaskStatus.ASKING) or is_given_up
 
     def with_contested(self, paths: tuple[str, ...], tests: tuple[str, ...] = ()) -> TaskState:
-        """Return the task after others were quicker in these paths. Its further rounds claim them."""
+        """Return the task with `paths` added to the files that its next rounds claim.
+
+        The task was sent back because other changes of these files have landed first.
+        """
         claim = self.claim.updated(
             paths=tuple(dict.fromkeys((*paths, *self.claim.paths)))[:MAX_CONTESTED],
             tests=() if self.claim.paths else tests,
@@ -404,7 +416,7 @@ class TaskState(_State, frozen=True, kw_only=True):
 
 
 class Unit(_State, frozen=True, kw_only=True):
-    """One file on its way through the pipeline, or one goal whose agent finds the files."""
+    """One file or one goal of a job, with its present stage, such as writing, review or tests."""
 
     number: int = -1
     """The position of the unit in its job, from 0."""
@@ -615,7 +627,7 @@ class JobState(_State, frozen=True, kw_only=True):
 
     @property
     def branch_identity(self) -> BranchIdentity | None:
-        """The identity of the job's ref, if the fleet has chosen its workspace."""
+        """The facts that identify the user's branch after a rename; None if the job names its workspace."""
         if self.imported is None or self.imported.choice is None:
             return None
         return self.imported.choice.identity
@@ -647,7 +659,7 @@ class JobState(_State, frozen=True, kw_only=True):
 
     @property
     def is_closed(self) -> bool:
-        """Whether nothing of the job lands any more."""
+        """Whether the workspace has closed the job, so that none of its proposals lands any more."""
         return self.closing.is_done
 
     @property
@@ -666,14 +678,17 @@ class JobState(_State, frozen=True, kw_only=True):
 
     @property
     def watches_ref(self) -> bool:
-        """Whether commits are taken in while agents work. Only a gate keeps out one that breaks a command."""
+        """Whether new commits of the user's branch land in the workspace while the job's agents work.
+
+        A job with a check or a `prepare` needs a gate for that, to keep out a commit that breaks them.
+        """
         if self.spec is None or not self.switches.watches_ref:
             return False
         return self.is_gated or not (self.has_gate or self.spec.check or self.spec.prepare)
 
     @property
     def own_deadline(self) -> int:
-        """The deadline of the job itself, or of the attempt to close it."""
+        """The job's deadline while it runs, and afterwards the deadline of its attempt to close."""
         if self.status is JobStatus.RUNNING:
             return self.deadline
         return self.closing.deadline

@@ -156,12 +156,15 @@ class Step:
 
     @property
     def no_deadline_yet(self) -> int:
-        """The placeholder for a deadline. It differs for each fact, so that each new wait is noticed."""
+        """A negative number that marks a deadline as not yet set. The orchestrator then sets it.
+
+        The number differs for each fact, so that the orchestrator notices each new wait.
+        """
         return self.job.facts - NEVER
 
     @property
     def is_beside_preflight(self) -> bool:
-        """Whether the preflight is open, in a job whose agents may work meanwhile."""
+        """Whether the job's preflight is still running, and its agents may work in the meantime."""
         state = self.tasks.get(preflight_id(self.job.job_id))
         return self.job.switches.overlaps_preflight and state is not None and state.status.is_open
 
@@ -171,26 +174,29 @@ class Step:
         return self.spec.quiet_seconds if self.job.switches.waits_for_checks else 0
 
     def restart_deadline(self) -> None:
-        """Give a running job its whole time again, since a wait for a person does not count against it."""
+        """Start a running job's time limit again, since a wait for a person must not count against it."""
         if self.job.status is JobStatus.RUNNING:
             self.change(deadline=self.no_deadline_yet)
 
     def extend_deadline(self, checking_since: int = 0) -> None:
-        """Count the default time limit from now, after a landing or during a check. A user's limit stays."""
+        """Start the job's default time limit again, after a landing or during a long check.
+
+        A time limit that the user has set is not extended.
+        """
         job = self.job
         if job.switches.takes_turns and self.spec.has_default_deadline and job.deadline > 0:
             self.change(deadline=max(job.deadline, job.pauses.seen_at + 1000 * self.spec.deadline_seconds))
             self.change(gate=job.gate.updated(checking_since=checking_since))
 
     def ends(self, status: JobStatus, reason: str) -> None:
-        """Decide how the job will end, once."""
+        """Record the status and the reason with which the job will end, unless that is decided already."""
         if self.job.ends_as is None:
             self.change(ends_as=status, reason=reason[:MAX_END_CHARS])
 
     # Units --------------------------------------------------------------------------------------
 
     def put_unit(self, unit: Unit, **fields: Any) -> None:
-        """Replace a unit, with these fields too, and keep count of the open ones."""
+        """Store a unit with `fields` replaced, and update the number of the job's open units."""
         before = self.units.get(unit.unit_id)
         number = before.number if before else len(self.units)
         unit = msgspec.structs.replace(unit, number=number, **fields)
@@ -232,9 +238,10 @@ class Step:
     def move(
         self, state: TaskState, event: TaskEvent, reason: Reason | None = None, **fields: Any
     ) -> TaskState | None:
-        """Apply `TRANSITIONS` to a task, and replace these fields. Return None if the event is ignored.
+        """Give a task the status that follows `event` in `TRANSITIONS`, replace `fields`, and store it.
 
-        If the task is open afterwards, it gets a new deadline.
+        Return the new state, or None if the event does not apply to the task's status. If the task is open
+        afterwards, it gets a new deadline.
         """
         status = TRANSITIONS.get((state.status, event))
         if status is None:
@@ -359,7 +366,7 @@ class Step:
         self.send(task_id, kind_of(work).role, path, work, unit=unit)
 
     def send_again(self, state: TaskState, why: Reason | None, strategy: Strategy | None = None) -> None:
-        """Dispatch the next round of a task: with the reason why it is needed or, if None, for messages."""
+        """Dispatch a task's next round. `why` is the agent's feedback; None if the round is for a message."""
         self._dispatch_round(_in_next_round(state), why, strategy)
 
     def suspend(self, state: TaskState, reason: TaskEvent, /, **fields: Any) -> TaskState:
@@ -381,7 +388,7 @@ class Step:
         return suspended
 
     def resume(self, state: TaskState, feedback: Reason | None = None) -> None:
-        """Dispatch the round in which a task is suspended. Its agent sees what has landed in the meantime."""
+        """Dispatch the round that `suspend` has held back. Its agent sees what has landed in the meantime."""
         if state.suspended_by is not TaskEvent.BLOCKED:
             self._dispatch_round(state, feedback)
             return
@@ -457,7 +464,10 @@ class Step:
         return state
 
     def last_round(self, state: TaskState, *, is_confirmation: bool = False) -> int:
-        """Return the last round that a task may begin; 0: none. A job whose end is decided only publishes."""
+        """Return the number of the last round that a task may begin; 0 if it may begin none.
+
+        Once the job's end is decided, only the tasks that publish its work get further rounds.
+        """
         kind = kind_of(state.task.work)
         extra = state.extra_rounds
         may_start = kind.survives_cancel or self.starts_rounds(is_confirmation=is_confirmation)
@@ -469,18 +479,18 @@ class Step:
         return state.task.round < self.last_round(state)
 
     def can_confirm(self, state: TaskState) -> bool:
-        """Return whether a task may have a round to read a merge, which is free."""
+        """Return whether a task may get a free round in which its agent reads and confirms a merge."""
         return state.task.round < self.last_round(state.with_free_round(), is_confirmation=True)
 
     def void(self, state: TaskState) -> None:
-        """Ask `proposals` to end a round. The round stays open until that is answered."""
+        """Write `Void` to `proposals`, to end a task's round. The round is open until that is answered."""
         void = Void(reason=state.reason[:MAX_REASON_CHARS], is_retryable=True)
         self.commands.append(Propose(state.task.task_id, state.task.round, void))
 
     # Tasks that wait for their start ------------------------------------------------------------
 
     def take_dispatched(self, is_wanted: Callable[[Task], bool]) -> tuple[str, ...]:
-        """Remove the commands that dispatch some tasks, and return the ids of these tasks."""
+        """Cancel this step's `Dispatch` commands for the tasks that match `is_wanted`. Return their ids."""
         taken: list[str] = []
         others: list[Command] = []
         for command in self.commands:
@@ -496,7 +506,11 @@ class Step:
         return tuple(sorted(task_ids, key=lambda task_id: -self.tasks[task_id].task.priority))
 
     def starts_rounds(self, *, is_confirmation: bool) -> bool:
-        """Return whether an agent's round may begin. To land a merge unread needs no money."""
+        """Return whether agents may still begin rounds, which they may until the job's end is decided.
+
+        If the budget is used up, a round that only confirms a merge may still begin: the merge then lands
+        unread, which costs nothing.
+        """
         if self.job.ends_as is JobStatus.BUDGET_EXHAUSTED:
             return is_confirmation and self.job.switches.lands_unread_merges
         return self.job.ends_as is None
@@ -561,7 +575,7 @@ def task_for_worker(state: TaskState) -> Task:
 
 
 def strategies_for(overrides: Sequence[StrategyOverride], path: str) -> tuple[Strategy, ...]:
-    """Return the strategies of the first override that matches a file; empty if none does."""
+    """Return the conflict strategies of the first override whose glob matches `path`; else empty."""
     return next((override.strategies for override in overrides if matches([override.glob], path)), ())
 
 

@@ -1,4 +1,7 @@
-"""Finds what keeps the work of an ended job from going on. Its result and its group both read that."""
+"""Finds why a plain `convoy retry` can't continue an ended job, such as an open question or its budget.
+
+The advice for a result and the advice for a group both use these reasons.
+"""
 
 from collections.abc import Collection, Sequence
 from dataclasses import replace
@@ -16,7 +19,7 @@ from codeconvoy.schemas.text.advice import qualify_group
 
 
 class Obstacles(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The reasons why a plain retry would end like the job. Goals have their full ids."""
+    """The reasons why a plain `convoy retry` would stop as the job did. Goals are named by their full ids."""
 
     asking_goals: tuple[str, ...] = ()
     blocked_goals: tuple[str, ...] = ()
@@ -28,7 +31,10 @@ class Obstacles(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     lacks_carried_goals: bool = False
 
     def add_to(self, facts: ResultFacts, settled: Collection[str] = ()) -> ResultFacts:
-        """Return the facts with this stopped work. Later jobs have finished the `settled` goals."""
+        """Return `facts` with these obstacles filled in, so that `next_step` can advise a command.
+
+        The goals in `settled` are left out, since later jobs have finished them.
+        """
 
         def first(goals: Sequence[str]) -> str:
             return next((goal[:SHORT_ID] for goal in goals if goal not in settled), "")
@@ -48,7 +54,10 @@ class Obstacles(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def find_obstacles(job: JobState, continued: Collection[str] = ()) -> Obstacles:
-    """Return the obstacles of an ended job. Later jobs have taken over the `continued` tasks."""
+    """Return what keeps an ended job from being retried, such as an unanswered question or a spent budget.
+
+    The questions of the tasks in `continued` don't count, since later jobs have taken those tasks over.
+    """
     left = [state for state in job.tasks.values() if state.unit and not state.is_dropped]
     asked = [state for state in left if state.open_question and state.task.task_id not in continued]
     if job.spec and job.spec.until:  # a campaign hands the problems of a blocked task out again

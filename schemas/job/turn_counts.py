@@ -1,7 +1,8 @@
 """Counts the turns of a job's coding agents, and their cost. No rule of the fold reads the counts.
 
-Rounds would be the wrong measure: one can have several turns, or none. So a worker reports each start of an
-agent's program. It knows the cause of a further turn in its round, and the job knows that of the first:
+Rounds would be the wrong measure: a round can have several turns, or none. So a worker reports each start of
+an agent's program as `TurnBegun`. The job knows the cause of a round's first turn, and the worker reports the
+cause of each further turn. For example, these facts on the left count as the turns on the right:
 
     TurnBegun                          first
     TurnBegun, with a cause            check
@@ -30,7 +31,7 @@ _STARTED_BY_USER = (TurnReason.FIRST, TurnReason.MESSAGE)
 
 
 def note_next_cause(state: TaskState, answer: Answer) -> TaskState:
-    """Return the task with the cause of its next turn, in case this answer leads to one."""
+    """Return the task with the reason that `answer` gives for its agent's next turn, such as a conflict."""
     work = state.task.work
     if not isinstance(work, EditWork | CarryWork):
         return state

@@ -124,7 +124,10 @@ _KINDS: Mapping[type[tasks.Work], WorkRules] = {
 
 
 def kind_of(work: tasks.Work) -> WorkRules:
-    """Return the row of some work, adjusted for its variant."""
+    """Return the rules by which a task's work is dispatched, stored and retried.
+
+    They come from `_KINDS`, and are adjusted for variants, such as a check that is a preflight.
+    """
     kind = _KINDS[type(work)]
     match work:
         case tasks.CheckWork(is_preflight=True):

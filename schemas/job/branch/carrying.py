@@ -1,15 +1,20 @@
-"""Carries the kept changes of a result onto the tip of the user's branch, in their order.
+"""Moves a result's changes onto the new tip of the user's branch, in their order, as a rebase does.
 
-Each change is a task, and each goal a unit. The git worker merges the change, and the gate checks it. Only if
-one of the two fails, the task goes to the change's author. Changes of different goals and files form a wave,
-which the gate can check in one run.
+Suppose that a result has three goals. A and C edit api.py, and B edits cli.py. The user then commits to their
+branch, and the result no longer fits. The job gets a new workspace on that commit, and *carries* the changes
+into it. Each change is a task, and each goal a unit.
 
-If the next change shares a file with the wave, it is *stacked*: merged onto the wave's queued proposals, so
-that the same run covers it. If it does not land there, git tries it again before its author is called.
+1. A and B belong to different goals and edit different files, so they form a *wave*. The git worker merges
+   each one, and the gate can check both in one run.
+2. C shares api.py with the wave. Once A and B are in the gate's queue, C is *stacked*: merged onto their
+   proposals, so that the same run covers C too.
+3. A lands, but B fails the check. Only now is an agent called: B's task goes to B's author. The same happens
+   if git can't merge a change.
+4. C was stacked on B, and so has not landed. Git tries C again before C's author is called.
 
-A goal and its follow-up stay two changes, so that each can be undone. If the first does not fit alone, the
-git worker tries their net change before the author is called. The same holds for the goals that a person has
-resolved together.
+A goal and its follow-up stay two changes, so that each can be undone. If the first change does not fit alone,
+the git worker tries the net change of both before the author is called. The same holds for goals whose
+conflicts a person has resolved in one commit.
 """
 
 from collections.abc import Callable, Container, Iterator, Sequence
@@ -36,7 +41,10 @@ _TITLE_CHARS = 60
 
 
 def start_wave(step: Step) -> None:
-    """Dispatch the next changes. The later changes of a goal that could not be carried are left out."""
+    """Dispatch a task for each of the next changes to carry, as long as they share no goal and no file.
+
+    If one change of a goal could not be carried, the goal's later changes are left out.
+    """
     following = step.job.following
     pending = [change for change in following.pending if _is_left(step, change)]
     wave = list(_first_wave(step, pending))
@@ -84,7 +92,11 @@ def _failed_need(step: Step, change: CarriedChange) -> TaskState | None:
 
 
 def stack_next(step: Step, task_id: str) -> None:
-    """Merge the next change onto the wave, if a task's proposal was the last one before it to be queued."""
+    """Have git merge the next change to carry on top of the changes that wait in the gate's queue.
+
+    The proposal of `task_id` has just been queued. Nothing happens until all open changes before the next one
+    are queued.
+    """
     following = step.job.following
     if (
         task_id not in following.wave
@@ -123,7 +135,10 @@ def _can_stack(step: Step, change: CarriedChange) -> bool:
 
 
 def is_stacking(job: JobState, queued: Container[str]) -> bool:
-    """Return whether git is about to add a change to those of the `queued` tasks."""
+    """Return whether git is about to queue another carried change, besides those of the `queued` tasks.
+
+    The gate then waits briefly, so that one run of the check covers that change too.
+    """
     wave = [job.tasks[task_id] for task_id in job.following.wave]
     by_git = [state for state in wave if state.status.is_open and isinstance(state.task.work, CarryWork)]
     has_more = bool(job.following.pending) or any(state.task.task_id not in queued for state in by_git)
@@ -249,7 +264,10 @@ def _for_author(state: TaskState, change: CarriedChange) -> TaskState:
 
 
 def needs_author(step: Step, state: TaskState, answer: Answer) -> bool:
-    """Return whether the git worker's round has failed for a reason that `hand_to_author` deals with."""
+    """Return whether git has failed to carry a change, so that `hand_to_author` decides how it goes on.
+
+    That excludes a voided round that can simply be repeated.
+    """
     work = state.task.work
     if not isinstance(work, CarryWork) or step.job.ends_as is not None:
         return False
@@ -259,7 +277,11 @@ def needs_author(step: Step, state: TaskState, answer: Answer) -> bool:
 
 
 def hand_to_author(step: Step, state: TaskState, answer: Answer) -> None:
-    """Give a change to its author, unless it may only lack a revision, or a change that is on its way."""
+    """Give a change that git could not carry to the agent that wrote it, unless git can try once more.
+
+    Git tries again later if the change may have failed only because earlier changes had not landed. It tries
+    again at once if the change can be combined with a follow-up that has revised it.
+    """
     task = state.task
     change = task.carried
     assert change is not None, "the task carries a change"
@@ -306,7 +328,7 @@ def _is_first_open(step: Step, state: TaskState) -> bool:
 
 
 def resume_first(step: Step) -> None:
-    """Let git try a change again once all changes before it have ended."""
+    """Dispatch the first open change of the wave again, if it has waited for the changes before it to end."""
     first = next(_open_tasks(step), None)
     if first is not None and first.status is TaskStatus.WAITING and isinstance(first.task.work, CarryWork):
         step.resume(first)
@@ -316,7 +338,7 @@ def resume_first(step: Step) -> None:
 
 
 def is_carried(job: JobState | Step, unit: Unit) -> bool:
-    """Return whether a unit carries the work of a goal. Otherwise it is one of the job's own."""
+    """Return whether a unit moves an existing goal onto the user's branch, instead of doing new work."""
     return bool(unit.authors) and job.tasks[unit.authors[0]].task.carried is not None
 
 
@@ -325,13 +347,16 @@ def own_units(job: JobState | Step) -> list[Unit]:
 
 
 def carried_tasks(job: JobState | Step) -> list[TaskState]:
-    """Return the last task of each goal that the job has tried to carry to its present workspace."""
+    """Return the last task of each goal that the job has tried to move onto the user's new commits.
+
+    Only the tasks in the job's present workspace count.
+    """
     states = (job.tasks[unit.authors[-1]] for unit in job.units.values() if is_carried(job, unit))
     return [state for state in states if job.spec and state.task.workspace == job.spec.workspace]
 
 
 def lacking_goals(job: JobState | Step) -> list[CarriedChange]:
-    """Return the first change of each kept goal that the job has not carried to its workspace."""
+    """Return the goals of the result that the job has not carried yet, each as its first missing change."""
     step = job if isinstance(job, Step) else Step(job)
     unfinished = (state.task.carried for state in carried_tasks(step) if state.status is not TaskStatus.DONE)
     first: dict[str, CarriedChange] = {}
@@ -341,12 +366,18 @@ def lacking_goals(job: JobState | Step) -> list[CarriedChange]:
 
 
 def has_all_goals(job: JobState) -> bool:
-    """Return whether a job has carried every kept goal, including those that its import could not list."""
+    """Return whether a job has carried all goals of its result onto the tip of the user's branch.
+
+    That includes the changes for which the record of the import had no room.
+    """
     return not (lacking_goals(job) or job.following.unlisted)
 
 
 def describe_lacking(step: Step, title_of: Callable[[str], str] = str.strip) -> str:
-    """Name the kept goals that the result lacks; empty if it has all of them. Only views pass `title_of`."""
+    """Return a message that names the goals which the job has not carried; empty if there are none.
+
+    `title_of` turns a goal into its title. Only views pass it, since the fold's text must not change.
+    """
     names = [_name_of(change, title_of) for change in lacking_goals(step)]
     if unlisted := step.job.following.unlisted:
         names.append(f"{unlisted:,} further changes")
@@ -371,7 +402,10 @@ def _name_of(change: CarriedChange, title_of: Callable[[str], str]) -> str:
 
 
 def after_carrying(step: Step, earlier: RetriedTask) -> RetriedTask:
-    """Let a continued task know the tasks that have just carried its goal. Its own draft stays the latest."""
+    """Return a continued task, with the tasks that have just carried its goal added to its `continues`.
+
+    If the task has a draft of its own, that draft stays the latest.
+    """
     if not earlier.continues or not step.job.following.wave:
         return earlier
     tasks = (state.task for state in carried_tasks(step))

@@ -30,7 +30,7 @@ _CHANGELOG = re.compile(r"(?i)\b(?:changelog|changes|history|news)(?:\.(?:md|rst
 
 
 def wants_gate(spec: JobSpec) -> bool:
-    """Return whether a job's changes can be checked before they land. Those of single files can't."""
+    """Return whether a job has `gate` on, and can use it. A job with tasks on single files can't."""
     return spec.gate and JobMode.FILES not in spec.mode
 
 
@@ -48,7 +48,10 @@ def gate_settings(step: Step) -> GateSettings | None:
 def gate_for(
     spec: JobSpec, others: tuple[DirectoryCheck, ...], *, is_fresh: bool, quiet_seconds: int
 ) -> GateSettings | None:
-    """Return the gate of a job that wants one; None if it would have nothing to run."""
+    """Return the settings of a job's gate; None if there is no check and no finder for the gate to run.
+
+    `others` are the checks of the result's other directories.
+    """
     if not (spec.check or spec.finder or others):
         return None
     return GateSettings(
@@ -90,7 +93,10 @@ def tasks_on_the_way(job: JobState) -> list[str]:
 
 
 def on_queued(step: Step, state: TaskState, fact: Queued) -> None:
-    """Wait for the gate, unless the fact is older than the round's last merge or place in the queue."""
+    """Mark a task as queued, and dispatch a runner's task to check its proposal at the gate.
+
+    The fact is ignored if it is older than the round's last merge, or than its last entry into the queue.
+    """
     # A closed job has no deadline to end this wait, and nothing of it can join the queue.
     if step.job.is_closed:
         return
@@ -110,7 +116,10 @@ def on_queued(step: Step, state: TaskState, fact: Queued) -> None:
 
 
 def on_late_gate(step: Step, state: TaskState) -> None:
-    """Ask again, in case the task was lost. Time in the queue counts only against the job's deadline."""
+    """Dispatch the gate's task again if a queued proposal's deadline passes, in case that task was lost.
+
+    The round does not fail: time in the queue counts only against the job's deadline.
+    """
     late = step.move(state, TaskEvent.LATE, wait=state.wait.reminded())
     assert late is not None, "the gate is waited for until the round is answered"
     assert late.queued is not None, "the task is queued"
@@ -137,7 +146,10 @@ def check_feedback(answer: Answer, *, is_final: bool) -> Reason:
 
 
 def conflict_advice(state: TaskState, answer: Answer) -> str:
-    """Return a remedy if a task has run out of rounds over a changelog, which each change tends to edit."""
+    """Return the advice to set `merge=union` if a task's conflict is in a changelog; else empty.
+
+    Each change tends to edit the changelog, so a task can run out of rounds over it.
+    """
     paths = answer.unmerged or names_in_reason(answer.reason)
     if not (state.task.terms.is_gated and any(map(_CHANGELOG.search, paths))):
         return ""
@@ -145,7 +157,10 @@ def conflict_advice(state: TaskState, answer: Answer) -> str:
 
 
 def publish_landed(step: Step) -> None:
-    """Publish what has passed the gate, one task at a time. A job that is about to end publishes anyway."""
+    """While a job runs, have the git worker write the changes that passed the gate to the result branch.
+
+    Only one such task runs at a time. None starts if the job is about to end, since it then publishes anyway.
+    """
     job = step.job
     goes_on = step.open_units or job.campaign.finding or job.campaign.pilot is Pilot.RUNNING
     if not job.gate.is_publish_due or job.ends_as is not None or not goes_on:

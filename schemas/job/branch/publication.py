@@ -71,7 +71,7 @@ def start_publication(step: Step) -> bool:
 
 
 def publication_failure(step: Step) -> str:
-    """Return what is wrong with the branch of a job whose tasks have all ended; empty if nothing is."""
+    """Return why a finished job's work is not on its result branch or pull request; empty if it is."""
     publications = _tasks(step, "publish")
     published = step.job.published
     if publications and publications[-1].status is not TaskStatus.DONE:

@@ -38,7 +38,10 @@ def with_fact(notes: PullNotes, fact: PullFact | MergeAsked, timestamp: int) -> 
 
 
 def on_retest_asked(step: Step, asked: RetestAsked) -> None:
-    """Replace the last retest. The job does not wait for the task: if that is lost, it is asked for again."""
+    """Store a new retest of a job's pull request, and dispatch it to a runner if it needs a run.
+
+    The job does not wait for that task. If the task is lost, the retest is requested again.
+    """
     job = step.job
     if job.spec is None:
         return
@@ -66,7 +69,7 @@ def on_retest_asked(step: Step, asked: RetestAsked) -> None:
 
 
 def with_request(notes: PullNotes, asked: Retest) -> tuple[PullNotes, bool]:
-    """Return the notes with a further retest, and whether a runner has to get it."""
+    """Return the notes with `asked` as the pull request's latest retest, and whether a runner must run it."""
     last = notes.retest
     if last is not None and asked.number <= last.number:
         return notes, False
@@ -76,7 +79,7 @@ def with_request(notes: PullNotes, asked: Retest) -> tuple[PullNotes, bool]:
 
 
 def with_verdict(notes: PullNotes, ended: Retest) -> PullNotes:
-    """Keep the first verdict on the latest head and base."""
+    """Return the notes with the verdict of `ended`, if the pending retest is about the same tree."""
     if notes.retest is None or not notes.retest.awaits(ended):
         return notes
     return notes.updated(retest=replace(notes.retest, outcome=ended.outcome, cause=ended.cause))

@@ -1,4 +1,7 @@
-"""A job's side of weakened tests: it asks the author once, and remembers what has landed."""
+"""Gives an author one extra round if its change weakens tests, slows the check or reveals problems.
+
+The task's terms record that, so that the author is asked only once.
+"""
 
 from msgspec.structs import replace
 
@@ -13,17 +16,20 @@ def after_failed_check(state: TaskState) -> TaskState:
 
 
 def asked_about_delay(state: TaskState) -> TaskState:
-    """Return a task that gets a free round to end a hang of the check, or to keep its slower change."""
+    """Return the task with a free round, because the check took far too long with its change.
+
+    The agent then either fixes a hang, or keeps its slower change.
+    """
     return _with_terms(state, has_failed_check=True, may_be_slow=True).with_free_round()
 
 
 def questioned(state: TaskState) -> TaskState:
-    """Return a task that gets a free round to restore what it has weakened, or to give its reason."""
+    """Return the task with a free round, in which its agent restores weakened tests or gives a reason."""
     return _with_terms(state, was_questioned=True).with_free_round()
 
 
 def shown_revealed(state: TaskState) -> TaskState:
-    """Return a campaign's task that gets a free round for the problems that its fix reveals."""
+    """Return a campaign's task with a free round, to show its agent the problems that its fix reveals."""
     quota = state.task.terms.quota
     return _with_terms(state, quota=quota and replace(quota, knows_revealed=True)).with_free_round()
 

@@ -47,7 +47,7 @@ def _parse(entry: str) -> tuple[str, int]:
 
 
 def why_accepted_may_hide(spec: JobSpec, campaign: Campaign) -> str:
-    """Return why accepted problems may hide other problems from the finder; empty if they don't."""
+    """Return a warning if the finder may stop at an accepted problem, and so miss others; else empty."""
     if campaign.stops_early:
         return "the finder stops early at an accepted problem, and may hide others. Let it run to its end"
     if campaign.accepted and "&&" in _CHANGE_OF_FOLDER.sub("", spec.until):

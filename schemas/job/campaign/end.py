@@ -19,14 +19,17 @@ _COUNTED_ENDS = (JobStatus.SUCCEEDED, JobStatus.PARTIAL, JobStatus.BUDGET_EXHAUS
 
 
 def expected_outcome(step: Step) -> tuple[JobStatus, str]:
-    """Return how a campaign without further tasks ends, unless its last count differs from the one before."""
+    """Return the status and the reason of a campaign without further tasks: partial if problems are left.
+
+    The finder's last run, on the published branch, can still change that outcome.
+    """
     if step.job.campaign.left:
         return JobStatus.PARTIAL, _why_left(step)
     return JobStatus.SUCCEEDED, ""
 
 
 def start_last_count(step: Step) -> bool:
-    """Run the finder on what was published, if that is due. Return whether the job has to wait for it."""
+    """Dispatch the finder's last run, on the published branch, if it is due. Return whether it was."""
     job = step.job
     task_id = _last_count_id(step)
     if not job.campaign.curve or job.published is None or task_id in step.tasks:

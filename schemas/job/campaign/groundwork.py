@@ -1,6 +1,7 @@
-"""A campaign's groundwork: a first task for which all others wait. Its changes are their example.
+"""A campaign's groundwork: a first task, such as a shared helper, for which all other tasks wait.
 
-A campaign's script is its groundwork.
+The other agents are shown its changes as an example. If a campaign has a `script`, that script is its
+groundwork.
 """
 
 from msgspec.structs import replace
@@ -30,7 +31,7 @@ def awaits_groundwork(step: Step) -> bool:
 
 
 def why_no_groundwork(state: TaskState) -> str:
-    """Return why the ended task of the groundwork ends its job; empty if the others can build on it."""
+    """Return why a campaign fails after its groundwork task has ended; empty if others can build on it."""
     if state.changed or state.status is TaskStatus.DONE:
         return ""
     if state.task.script:
@@ -39,14 +40,14 @@ def why_no_groundwork(state: TaskState) -> str:
 
 
 def groundwork_work(step: Step) -> EditWork:
-    """Return the work of the first task, which continues the draft that an earlier job has left."""
+    """Return the work of a campaign's first task, the groundwork. It continues an earlier job's draft."""
     earlier = step.spec.retry.example
     drafts = earlier.tasks if earlier is not None and not earlier.until else ()
     return EditWork(prepare=step.spec.prepare, continues=drafts, script=step.spec.script)
 
 
 def guided_work(step: Step) -> EditWork:
-    """Return the work of any other task, with the example, and with what the groundwork's agent has said."""
+    """Return the work of an ordinary campaign task, with the example and the groundwork agent's answer."""
     state = step.tasks.get(step.job.campaign.groundwork)
     example = example_of(step.job, step)
     text = state.result.summary if state is not None and isinstance(state.result, Worked) else ""
@@ -60,7 +61,10 @@ def guided_work(step: Step) -> EditWork:
 
 
 def example_of(job: JobState, current: JobState | Step) -> Example | None:
-    """Return the example of a campaign, whose tasks are as in `current`."""
+    """Return the changes that a campaign's agents get as an example: its groundwork's, or else its pilot's.
+
+    The tasks are read from `current`, which is the job or a step of its fold.
+    """
     assert job.spec is not None, "a campaign has a spec"
     campaign = job.campaign
     earlier = job.spec.retry.example

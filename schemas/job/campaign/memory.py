@@ -19,7 +19,10 @@ MAX_MEMORY_BYTES = 200_000
 
 
 def why_resisted(job: JobState | Step, task_id: str) -> str:
-    """Return why a task of this job or of an earlier one has left its problems; empty if it is unknown."""
+    """Return why a campaign's task has not fixed its problems; empty if that is unknown.
+
+    The task may belong to this job, or to an earlier one that this job retries.
+    """
     if (state := job.tasks.get(task_id)) is not None:
         return why_unfixed(state)
     earlier = job.spec.retry.failed if job.spec else ()

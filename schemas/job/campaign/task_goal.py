@@ -28,7 +28,7 @@ def count_of(number: int, noun: str = "problem") -> str:
 
 
 def describe_left(start: int, left: int, risen: int) -> str:
-    """Compare a count with the first one, and with the problems that fixes have revealed since."""
+    """Format a campaign's progress, such as `3 of 12 problems left (10 at the start, 2 revealed)`."""
     if risen:
         return f"{left:,} of {count_of(start + risen)} left ({start:,} at the start, {risen:,} revealed)"
     if left > start:  # old logs have no trend
@@ -46,7 +46,10 @@ def title_of(share: Share) -> str:
 
 
 def groundwork_goal(spec: JobSpec, problems: Sequence[Problem], count: int, *, names_sections: bool) -> str:
-    """Return the goal of the first task. `problems` are the first of `count`."""
+    """Return the prompt for a campaign's groundwork, the first task for which all others wait.
+
+    The finder has listed `count` problems, and `problems` are the first of them.
+    """
     if spec.script:
         return spec.goal
     purpose = (
@@ -67,7 +70,10 @@ def groundwork_goal(spec: JobSpec, problems: Sequence[Problem], count: int, *, n
 
 
 def goal_of(spec: JobSpec, share: Share, failure: str) -> str:
-    """Return the goal of a share's task. `failure` is the reason why a task has failed on its problems."""
+    """Return the prompt for a campaign's task that is to fix the problems in `share`.
+
+    `failure` is the reason why an earlier task has failed on these problems; empty if none has.
+    """
     if share.equal:
         heading = (
             f"`{spec.until}` reports one message {share.equal:,} times, which may have one cause. If so, fix "

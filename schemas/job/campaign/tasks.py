@@ -66,7 +66,10 @@ def begin_campaign(step: Step) -> None:
 
 
 def run_campaign(step: Step) -> None:
-    """Note the tasks that have ended, and run the finder if it may have another answer now."""
+    """Record which tasks of a campaign have ended, and dispatch the finder if it may now yield new tasks.
+
+    If the pilot is over instead, the campaign begins to wait for approval.
+    """
     if (
         not step.job.campaign.curve
         or step.job.ends_as is not None
@@ -87,7 +90,10 @@ def run_campaign(step: Step) -> None:
 
 
 def has_slow_cause(job: JobState, now: int) -> bool:
-    """Return whether problems have waited long enough for a cause, so that a heartbeat has an effect."""
+    """Return whether a task has looked for the common cause of many problems for `CAUSE_SECONDS`.
+
+    These problems wait for that task meanwhile. The next heartbeat releases them for other tasks.
+    """
     return any(_is_overdue(job, share, now) for share in job.campaign.open)
 
 
@@ -108,7 +114,7 @@ def _release_slow_causes(step: Step) -> None:
 
 
 def has_given_up(step: Step, state: TaskState) -> bool:
-    """Return whether the agent of a task that lands no edits has left its problems as they are."""
+    """Return whether a campaign's task had problems to fix, and its agent has ended without any edit."""
     quota = state.task.terms.quota
     # The gate drops the edits of a queued proposal if others have fixed its problems.
     is_empty = not state.changed and state.queued is None
@@ -116,7 +122,7 @@ def has_given_up(step: Step, state: TaskState) -> bool:
 
 
 def approve_pilot(step: Step) -> None:
-    """Go on after the pilot. An early approval saves the wait.
+    """Let a campaign go on after its pilot. If the pilot still runs, the campaign will not wait after it.
 
     Raises:
         BadInput: the job has no pilot.
@@ -128,7 +134,7 @@ def approve_pilot(step: Step) -> None:
 
 
 def on_found(step: Step, state: TaskState, found: Found) -> None:
-    """Record a count, and start the tasks that have come with it."""
+    """Record the number of problems that a campaign's finder has listed, and start the tasks in `found`."""
     work = state.task.work
     campaign = step.job.campaign
     assert isinstance(work, FindWork), "only a finder answers with problems"
@@ -318,9 +324,9 @@ def _note_ended(step: Step) -> None:
 
 
 def without_claims(state: TaskState) -> TaskState:
-    """Return a task without its claims, so that it need not fix a problem if a user continues it.
+    """Return a campaign's task without the duty to fix one of its problems, in case a user continues it.
 
-    Its problems are fixed by then, or belong to other tasks.
+    By then, those problems are fixed or belong to other tasks.
     """
     if (quota := (terms := state.task.terms).quota) is None:
         return state

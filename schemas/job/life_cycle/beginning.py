@@ -1,4 +1,7 @@
-"""The beginning of a job: submitted → import → [preflight] → [plan → import what the plan adds] → units."""
+"""Begins a job: imports its repository, runs its preflight and its planner, and starts its first tasks.
+
+The order is: submitted → import → [preflight] → [plan → import what the plan adds] → units.
+"""
 
 import re
 
@@ -128,7 +131,10 @@ def named_paths(tasks: tuple[TaskSpec, ...]) -> tuple[str, ...]:
 
 
 def field_of(spec: JobSpec, field: str) -> str:
-    """Translate a field of the import, such as `paths[2]`, to the field of the job file."""
+    """Translate the field that an import's error names, such as `paths[2]`, to that of the job file.
+
+    For example, the result may be `tasks[0].reads[1]`.
+    """
     match = _PATHS.match(field)
     if match is None:
         return field
@@ -151,7 +157,10 @@ def _import(
 
 
 def import_again(step: Step, check_failure: str = "", *, only_if_merged: bool = False) -> None:
-    """Read the ref once more. `check_failure` is the output of a check that its commits have broken."""
+    """Dispatch another import, in which the git worker looks for new commits on the user's branch.
+
+    `check_failure` is the output of the check, if the result has failed it together with such commits.
+    """
     following = step.job.following
     choice = step.job.imported.choice if step.job.imported else None
     is_chosen = choice is not None and not choice.is_after_merge
@@ -288,7 +297,11 @@ def _note_work_to_follow(step: Step, result: Imported) -> None:
 
 
 def on_preflight(step: Step, result: Checked) -> None:
-    """Go on, unless `prepare` or the check can't run. A failing check may be what the job is to fix."""
+    """End the job if the preflight shows that `prepare` or the check can't run. Otherwise let it go on.
+
+    A check that runs and fails may be what the job is to fix. But that usually ends a job of a group. A job
+    also ends if nothing would be checked, and its user wants to confirm that first.
+    """
     needs_pass = step.spec.group and not (step.spec.purpose.is_follow_up or repairs_check(step.spec))
     effect = "the agents are paused with their work kept" if step.tally.turns else "no agent was started"
     if not result.executed:
@@ -345,7 +358,7 @@ def _start_planner(step: Step, imported: Imported) -> None:
 
 
 def on_planned(step: Step, result: Planned) -> None:
-    """Import what the plan names besides the job's files, then begin."""
+    """Store a planner's plan and start its tasks, after importing the further files that the plan names."""
     imported = step.job.imported
     assert imported is not None, "planned after the import"
     written = (*step.job.planning.written, *digests_of(result.tasks, result.contract))
@@ -364,7 +377,7 @@ def on_planned(step: Step, result: Planned) -> None:
 
 
 def planned_tasks(spec: JobSpec, imported: Imported, planned: Planned | None = None) -> tuple[TaskSpec, ...]:
-    """Return the first tasks: the planner's, or the listed ones and one for each role and file."""
+    """Return a job's first tasks: its planner's, or else its `tasks` and one for each role and file."""
     if planned is not None:
         return planned.tasks
     tests = (

@@ -53,7 +53,7 @@ from codeconvoy.schemas.text.excerpts import MAX_REASON_CHARS
 
 
 def end_if_over(step: Step) -> None:
-    """Take the next step towards the end, if nothing is open."""
+    """If no task is open, take the next step of a job's end: close it, check it, publish it, or finish it."""
     job = step.job
     if step.open_tasks or (job.ends_as is None and (step.open_units or job.campaign.pilot is Pilot.WAITING)):
         return
@@ -70,7 +70,10 @@ def end_if_over(step: Step) -> None:
 
 
 def give_up(step: Step, status: JobStatus, reason: str) -> None:
-    """End the job now: void what is open, and wait for the answers."""
+    """End the job early with `status`: void its open rounds, except those that publish its work.
+
+    The job finishes only after the workspace has answered these voids.
+    """
     step.ends(status, reason)
     if step.job.status is JobStatus.RUNNING:
         step.change(status=JobStatus.ENDING)
@@ -87,7 +90,11 @@ def on_cancel_requested(step: Step, request: CancelRequested) -> None:
 
 
 def end_by_failed_check(step: Step, failed: Checked, reason: str) -> None:
-    """Fail a job after its last check. A plan that has only begun to repair a red project is partial."""
+    """Decide that a job fails, because its last check has failed.
+
+    The job is partial instead if the project was red before, the plan has landed changes, and its verdict
+    names what is still missing.
+    """
     verdict = step.job.planning.verdict
     if verdict is not None and verdict.missing and step.tally.changes and not failed.needs_pass:
         step.ends(JobStatus.PARTIAL, "; ".join((reason, *list_gaps(step))))
@@ -114,7 +121,10 @@ def _void(step: Step, reason: str, states: Sequence[TaskState]) -> None:
 
 
 def ask_to_close(step: Step) -> None:
-    """Ask `proposals` to close the job, unless a file has changed since its review or tests."""
+    """Write `Close` to the topic `proposals`, so that no further change of the job lands.
+
+    The workspace refuses that if a file has changed since it was reviewed or tested.
+    """
     job = step.job
     # The versions that were judged in another workspace have no number in this one.
     has_moved = bool(job.following.imports and job.following.wave)
@@ -126,7 +136,7 @@ def ask_to_close(step: Step) -> None:
 
 
 def on_close_answered(step: Step, fact: CloseAnswered) -> None:
-    """Mark the job as closed, or repeat the reviews and tests of the files that have changed."""
+    """Mark the job as closed if its workspace has agreed, or else review and test the changed files again."""
     job = step.job
     answer = fact.answer
     if fact.number != job.closing.attempts or job.closing.deadline == NEVER:
@@ -163,7 +173,7 @@ def _decide_outcome(step: Step) -> None:
 
 
 def count_of_done(job: JobState | Step, left_out: Collection[str] = ()) -> str:
-    """Return the count with which the reason begins if the units decide how a job ends."""
+    """Return the start of a job's final reason, such as `2 of 3 tasks done`, without the `left_out` units."""
     units = [unit for unit in requested_units(job) if unit.unit_id not in left_out]
     done = [unit for unit in units if outcome_of(job, unit) in (UnitOutcome.DONE, UnitOutcome.OPEN)]
     what = "tasks" if any(unit.is_test or not unit.path for unit in units) else "files"

@@ -6,11 +6,12 @@
        │                carry the changes  │
        └───────────────────────────────────┘
 
-The git worker decides in each import whether the work moves to another workspace. Work that has landed warm
-takes the same way as new commits, unless the last batch has passed from scratch.
+In each import, the git worker decides whether the work moves to another workspace. A change lands *warm* if
+it has passed the check only with caches. Such work is checked in the same way as work with new commits,
+unless the last batch has passed from scratch.
 
-While agents work, their workers report each new commit. It lands like another agent's change if it merges
-and passes the check. Otherwise it waits for the import after the work.
+While agents work, their workers report each new commit of the user. That commit lands like another agent's
+change, if it merges and passes the check. Otherwise it waits for the import after the work.
 """
 
 from codeconvoy.schemas import ids
@@ -37,7 +38,10 @@ _OUTPUT_CHARS = 8_000
 
 
 def follow_ref(step: Step) -> None:
-    """Take the next step towards the tip of the user's branch, if the job has nothing else to do."""
+    """Bring a job's result closer to the tip of the user's branch, if the job has no open task.
+
+    That means to carry the next changes, to check the result with the new commits, or to import again.
+    """
     job = step.job
     if not job.switches.follows_ref or job.imported is None or job.is_closed:
         return
@@ -50,7 +54,10 @@ def follow_ref(step: Step) -> None:
 
 
 def on_ref_moved(step: Step, fact: RefMoved) -> None:
-    """Have a new commit taken in. The job does not wait for that, since its end reads the ref anyway."""
+    """Dispatch a task that lands a new commit of the user's branch in the workspace, while agents work.
+
+    The job does not wait for that task, since it reads the user's branch again at its end anyway.
+    """
     if step.job.ended or not step.job.watches_ref:
         return
     spec = step.spec
@@ -70,12 +77,15 @@ def on_ref_moved(step: Step, fact: RefMoved) -> None:
 
 
 def follow_id(workspace: str, commit: str) -> str:
-    """Return the id of the round that decides whether a commit is taken in while agents work."""
+    """Return the id of the task that tries to land a user's new commit in a workspace while agents work."""
     return ids.derived("follow", workspace, commit)
 
 
 def can_take_commit(job: JobState) -> bool:
-    """Return whether a commit may land in a job's workspace now. Each author needs a round to adapt to it."""
+    """Return whether a new commit of the user's branch may land in a job's workspace now.
+
+    It may not if an agent is in its last round, since the agent may need another round to adapt to it.
+    """
     if not job.watches_ref or job.status is not JobStatus.RUNNING:
         return False
     working = (state.task for state in job.tasks.values() if state.status.is_open)
@@ -138,7 +148,11 @@ def merge_check_id(step: Step) -> str:
 
 
 def on_merge_checked(step: Step, result: Checked) -> None:
-    """Have the changes carried if they fail with the user's commits. The gate then finds those at fault."""
+    """Handle the check of a result that was merged with the user's new commits.
+
+    If the check has failed, the job imports again, so that the changes are carried one by one. The gate then
+    finds those at fault.
+    """
     following = step.job.following
     if not result.executed or step.job.ends_as is not None:
         return

@@ -39,7 +39,7 @@ class UnitOutcome(StrEnum):
 
     @property
     def is_owed(self) -> bool:
-        """Whether the user still expects work of the unit."""
+        """Whether the unit's work is still expected: it is neither done, nor given up by a user."""
         return self not in (UnitOutcome.DONE, UnitOutcome.GIVEN_UP)
 
 
@@ -59,7 +59,10 @@ def outcome_of(job: JobState | Step, unit: Unit) -> UnitOutcome:
 
 
 def status_of_work(step: Step) -> JobStatus:
-    """Return the status of a job whose units have ended, and whose last check has not failed."""
+    """Return whether a job has succeeded, is partial, has failed or is cancelled, judging by its work.
+
+    Call it once all units have ended, and only if the job's last check has not failed.
+    """
     status = expected_outcome(step)[0] if step.spec.until else _status_of_units(step)
     if status is JobStatus.SUCCEEDED and list_gaps(step):
         return JobStatus.PARTIAL
@@ -67,7 +70,11 @@ def status_of_work(step: Step) -> JobStatus:
 
 
 def list_gaps(step: Step) -> list[str]:
-    """Describe what a job lacks besides the work of its own units, each with its remedy."""
+    """Describe the reasons, other than its own tasks, why a job can't count as succeeded.
+
+    These are another folder's check that could not start, a request that the planner reports as not met, and
+    a goal that has become incomplete while it was carried.
+    """
     if not _judges_outcomes(step):
         return []
     checked = last_check(step)

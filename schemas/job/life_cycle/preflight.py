@@ -1,9 +1,10 @@
 """The preflight of a job: `prepare` and the check are tried before anything lands.
 
-1. The agents of goals start together with it. Their tasks have `awaits_preflight`.
-2. A worker judges and proposes no edits of such a task until `is_cleared`. The round's time does not run out.
-   If the commands have passed an earlier preflight, the gate checks the edits meanwhile, and waits instead.
-3. If the verdict ends the job, or there is none, these rounds are voided. A retry continues their drafts.
+1. Coding agents start at the same time as the preflight. Their tasks have `awaits_preflight`.
+2. A worker neither checks nor proposes the edits of such a task until `is_cleared` holds. The round does not
+   time out meanwhile. If the same commands have passed an earlier preflight, the edits are proposed at once:
+   the gate checks them, and then waits for the preflight.
+3. If the preflight ends the job or gives no verdict, these rounds are voided. A retry continues their drafts.
 """
 
 from msgspec.structs import replace
@@ -31,9 +32,10 @@ def start_preflight(step: Step) -> bool:
 
 
 def holds_agents(step: Step) -> bool:
-    """Return whether a job's agents start only after the verdict.
+    """Return whether a job's agents start only after its preflight has ended, instead of beside it.
 
-    A group or a campaign would pay many agents that nobody watches. A model that edits one file has no draft.
+    The agents of a group or a campaign wait, since many would be paid while nobody watches. So does a model
+    that edits a single file, since it has no draft that a retry could continue.
     """
     spec = step.spec
     has_only_goals = JobMode.FILES not in spec.mode and not (spec.group or spec.until)
@@ -41,7 +43,10 @@ def holds_agents(step: Step) -> bool:
 
 
 def follow_preflight(step: Step) -> None:
-    """If the preflight has just ended, give the rounds beside it their whole time again, or void them."""
+    """If the preflight has just ended, handle the rounds of the agents that have started beside it.
+
+    If their changes may land, their time limits start again. Otherwise the rounds are voided.
+    """
     task_id = preflight_id(step.job.job_id)
     before = step.before.tasks.get(task_id)
     if (
@@ -81,7 +86,10 @@ def is_cleared(job: JobState | Step) -> bool:
 
 
 def needs_confirmation(job: JobState | Step) -> bool:
-    """Return whether a job has ended after its preflight, so that its user can decide to go on unchecked."""
+    """Return whether the preflight found that nothing would be checked, and the user wants to be asked.
+
+    The job then ends, so that its user can decide to go on without a check.
+    """
     result = preflight_of(job)
     asks = job.spec is not None and job.spec.human.confirms_unchecked
     return asks and result is not None and result.executed and result.checks_nothing

@@ -1,8 +1,9 @@
-"""Answers the submissions of a job.
+"""Decides the answer to each record on the topic `submissions` that asks for a job.
 
 A submission has one answer, given once the repository has been read: by then it is known whether the job can
-begin. A submission that comes again under the same key names the same job and is answered likewise.
-If the job's host was never reached, later submissions are passed on to another job.
+begin. A repeated submission with the same key names the same job, and gets the same answer.
+
+If the job has never reached its repository's host, a later submission with that key starts another job.
 """
 
 import msgspec
@@ -23,7 +24,10 @@ _NEW_KEY = "Use another key for another job"
 
 
 def on_submission(step: Step, fact: JobSubmitted) -> None:
-    """Note that a submission waits for its answer, or answer it at once if it can't be this job's."""
+    """Add a submission to those that wait for the job's answer, or refuse it, or pass it to a new job.
+
+    It is refused at once if, for example, its key was used for a job with other content.
+    """
     job = step.job
     submission = fact.submission
     if job.spec is None and not job.ended:
@@ -37,7 +41,10 @@ def on_submission(step: Step, fact: JobSubmitted) -> None:
 
 
 def has_free_key(job: JobState) -> bool:
-    """Return whether a job leaves its key to another one. Each attempt of a follow-up has its own key."""
+    """Return whether a job's key may start a new job, because this one never reached its repository's host.
+
+    That never holds for a follow-up, since each attempt at a follow-up has its own key.
+    """
     return job.refusal is not None and job.refusal.is_outage and not job.purpose.is_follow_up
 
 
@@ -133,7 +140,10 @@ def refuse(step: Step, refusal: Refusal) -> None:
 
 
 def was_refused(job: JobState) -> bool:
-    """Return whether a job's submitter has got a refusal. One that waits in a queue is accepted at once."""
+    """Return whether a job's submission was answered with a refusal.
+
+    That never holds for a job that has waited in a group or a queue, since it was accepted at once.
+    """
     has_waited = job.membership.group is not None or job.membership.queued_at > 0
     return job.refusal is not None and not has_waited
 

@@ -1,4 +1,4 @@
-"""A coding agent that has planned a job owns the request until it is met.
+"""Lets the coding agent that has planned a job revise its plan until the user's request is met.
 
 Suppose that a planner has split "Add refunds" into the steps `api`, `storage` and `docs`.
 
@@ -10,5 +10,5 @@ Suppose that a planner has split "Add refunds" into the steps `api`, `storage` a
 3. When no step is left, the check runs on the result, and the planner gets a turn with its output. If the
    planner changes the plan again, the job goes on. Otherwise its answer is the verdict, and the job ends.
 
-The user's decisions stand: a step that the user has removed, stopped or dropped takes no change.
+The planner can't change a step that the user has removed, stopped or dropped.
 """

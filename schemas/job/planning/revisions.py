@@ -192,7 +192,7 @@ def _tell(step: Step, one: PlanStep, text: str) -> bool:
 
 
 def withdraw_step(step: Step, one: PlanStep) -> None:
-    """Give up a step that has not started, or has ended undone. What it has landed stays."""
+    """Withdraw a plan's step that has not started, or has ended undone. Its landed changes stay."""
     state = one.task
     task = state.task
     if isinstance(task.work, EditWork) and task.work.report is not None and state.is_incomplete:

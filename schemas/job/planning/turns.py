@@ -51,7 +51,11 @@ def follow_plan(step: Step) -> None:
 
 
 def return_failed_sets(step: Step) -> None:
-    """Ask all members of a set to mend its failed check, unless a planner is going to choose among them."""
+    """Send the tasks of each set that has failed the check back to their agents.
+
+    A set is a group of tasks that land together. If the job's planner is going to choose which of them repair
+    the failure, the set waits for that.
+    """
     turn = _last_turn(step)
     if step.job.planner and turn is not None and turn.status.is_open:
         return

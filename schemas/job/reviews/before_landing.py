@@ -212,7 +212,7 @@ class ReviewedProposal(Subject):
         self.release(acceptance.updated(approval=approval))
 
     def release(self, acceptance: Acceptance) -> None:
-        """Have a merge worker propose the change again, with the approval in `acceptance`."""
+        """Have a merge worker propose the held change again with its approval, so that the change lands."""
         step = self.step
         author = self._author
         may_survive = step.job.switches.remembers_votes and author.task.terms.is_gated

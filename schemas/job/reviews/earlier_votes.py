@@ -18,7 +18,10 @@ MAX_EARLIER_VOTES = 2 * (MAX_REVIEWERS + 1)
 
 
 def with_votes(job: JobState, author: TaskState, ballots: Iterable[Ballot]) -> TaskState:
-    """Return an author with the votes on its latest version. A person's rejection is never dropped or cut."""
+    """Return an author's task with the votes on the latest version of its change added.
+
+    Old votes are dropped and long ones are shortened, but never a person's rejection.
+    """
     if not job.switches.remembers_votes:
         return author
     cast = (
@@ -34,12 +37,15 @@ def with_votes(job: JobState, author: TaskState, ballots: Iterable[Ballot]) -> T
 
 
 def without_votes(author: TaskState) -> TaskState:
-    """Return an author whose landed file was approved, which settles the earlier votes."""
+    """Return an author's task without the votes on earlier versions, once its landed file is approved."""
     return replace(author, discussion=author.discussion.updated(votes=(), reply=""))
 
 
 def after_round(author: TaskState, fact: RoundAnswered) -> TaskState:
-    """Return an author with its agent's reply. If its accepted change has landed, the votes are settled."""
+    """Return an author's task after a round, with its agent's reply to the reviewers stored.
+
+    If the round has landed the approved change, the earlier votes are cleared instead.
+    """
     if fact.answer.kind is AnswerKind.LANDED and author.acceptance is not None:
         return replace(author, discussion=Discussion())
     if isinstance(fact.result, Worked) and author.discussion.votes:
@@ -48,7 +54,10 @@ def after_round(author: TaskState, fact: RoundAnswered) -> TaskState:
 
 
 def veto_in(job: JobState, votes: Sequence[Ballot]) -> Ballot | None:
-    """Return the latest rejection by a person. After one, no version is accepted without a person's vote."""
+    """Return the latest vote by which a person, as the arbiter, has rejected a change; None if there is none.
+
+    After such a vote, no version of the change is accepted without a person's vote.
+    """
     if job.spec is None or job.spec.accept.arbiter != PERSON:
         return None
     return next(
@@ -67,7 +76,7 @@ def with_discussion(work: ReviewWork, authors: Sequence[TaskState]) -> ReviewWor
 
 
 def with_veto(job: JobState, author: TaskState, retried: RetriedTask) -> RetriedTask:
-    """Pass a person's rejection on to the job that continues an author's task."""
+    """Return `retried` with a person's rejection of the author's change, so that it holds in the next job."""
     if (veto := veto_in(job, author.discussion.votes)) is None:
         return retried
     return replace(retried, rejected_by=veto.voter, rejection=veto.shortened(MAX_REASON_CHARS).comments)

@@ -24,7 +24,7 @@ from codeconvoy.schemas.tasks import ReviewWork
 
 
 class ReviewPanel(NamedTuple):
-    """The roles that vote on a subject, the approvals that it needs, and the work that each role gets."""
+    """The reviewers of a change, the number of approvals that it needs, and the work that each one gets."""
 
     reviewers: Sequence[str]
     quorum: int
@@ -32,7 +32,7 @@ class ReviewPanel(NamedTuple):
 
 
 class Poll(NamedTuple):
-    """The counted votes on one version of a subject."""
+    """The votes on one version of a change under review, and the decision that follows from them."""
 
     reviews: Sequence[TaskState]
     ballots: tuple[Ballot, ...]
@@ -42,7 +42,7 @@ class Poll(NamedTuple):
 
 
 class Subject(ABC):
-    """A change under review, during one step of the fold."""
+    """A change under review: a held proposal, or a landed file. It exists only while one fact is folded."""
 
     stages: ClassVar[tuple[Stage, ...]]
     """The order of the stages."""
@@ -70,7 +70,7 @@ class Subject(ABC):
 
     @abstractmethod
     def record_votes(self, poll: Poll) -> None:
-        """Keep what later stages and later reviews need to know of a vote."""
+        """Store the votes of `poll`, which later stages and later reviews of the change need."""
 
     @abstractmethod
     def objections(self, poll: Poll) -> Reason:

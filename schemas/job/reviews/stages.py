@@ -1,4 +1,4 @@
-"""Cuts a job into units, and moves each through its stages.
+"""Splits a job into units, one for each file or goal, and moves each unit through its stages.
 
     generate ─▶ the stages of `after_landing` ─▶ done
         ▲                   │
@@ -31,7 +31,10 @@ _NEW = RetriedTask(index=-1)
 
 
 def start_units(step: Step, specs: tuple[TaskSpec, ...], files: frozenset[str]) -> None:
-    """Create the units for these tasks, and dispatch their first stage. `files` are those that exist."""
+    """Create a unit for each file or goal in `specs`, and dispatch the units' first tasks.
+
+    `files` are the job's files that exist in the repository.
+    """
     retried = {task.index: task for task in step.spec.retry.tasks}
     edits: dict[str, list[tuple[TaskSpec, RetriedTask]]] = {}
     for number, spec in enumerate(specs, 1):
@@ -53,9 +56,9 @@ def start_units(step: Step, specs: tuple[TaskSpec, ...], files: frozenset[str]) 
 
 
 def start_goal(step: Step, spec: TaskSpec, number: int, earlier: RetriedTask = _NEW) -> str:
-    """Create the unit of a goal that comes after the job's first ones, and dispatch its author.
+    """Create the unit of a goal that is added to a running job, and dispatch its agent's task.
 
-    Returns the id of the author's task.
+    Return the id of that task. `number` is the goal's position among the job's tasks, from 1.
     """
     unit_id = edit_unit_id(spec, number)
     _start_edits(step, unit_id, [(spec, earlier)], frozenset())
@@ -147,7 +150,7 @@ def _review(step: Step, unit: Unit) -> None:
 
 
 def judgements(unit: Unit) -> Iterator[Judged]:
-    """Yield the files of a finished unit, each with the change at which it was reviewed and tested."""
+    """Yield a finished unit's file and its test file, each with the snapshot that was reviewed or tested."""
     judged = [change for change in (unit.reviewed, unit.tested) if change >= 0]
     if unit.stage is Stage.DONE and judged:
         yield Judged(path=unit.path, snapshot=min(judged))
@@ -156,7 +159,10 @@ def judgements(unit: Unit) -> Iterator[Judged]:
 
 
 def judge_again(step: Step, stale: frozenset[str]) -> None:
-    """Repeat the reviews and tests of files that have changed since."""
+    """Repeat the review and the tests of each finished unit that has one of the `stale` files.
+
+    These files have changed since they were reviewed or tested.
+    """
     for unit in list(step.units.values()):
         if any(judged.path in stale for judged in judgements(unit)):
             step.count(stale=1)

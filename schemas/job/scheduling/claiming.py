@@ -1,6 +1,7 @@
-"""A job's side of claims: it claims files before a rework, and releases them if the agent is too slow.
+"""Claims a task's files before its agent redoes a change, and releases them if the agent is too slow.
 
-The workspace decides who holds a claim: see `workspace.claims`.
+This is the job's side. The workspace decides who holds a claim: see `workspace.claims`. A task is *overtaken*
+if it is sent back because another change of its files has landed first.
 
     overtaken ─▶ WAITING ── granted ─▶ HOLDING ── lands, ends, or needs a person ─▶ no claim
                     ▲                   │   └──── too slow ─▶ RELEASED: the agent goes on beside the next one
@@ -42,9 +43,10 @@ _OUTDATED = (
 
 
 def note_collision(state: TaskState, answer: Answer) -> TaskState:
-    """Return a task whose change fails together with those that have added files to the same folders.
+    """Return a task that will claim the folders to which both it and concurrent changes have added files.
 
-    The change may just as well be faulty. So the repair is free only until the task has reserved the folders.
+    Its change has failed the check, for example because two migrations have the same number. But the change
+    may just as well be faulty. So the repair costs no round only until the task has reserved the folders.
     """
     if not answer.is_free and state.claim.overtaken < RESERVES_AFTER and state.task.terms.may_rework:
         state = state.with_free_round()
@@ -52,7 +54,7 @@ def note_collision(state: TaskState, answer: Answer) -> TaskState:
 
 
 def follow_claims(step: Step) -> None:
-    """Hold back the rounds that need a claim, and end the claims that are over."""
+    """Keep rounds from being dispatched until they hold their claim on files, and release finished claims."""
 
     def needs_claim(task: Task) -> bool:
         if not starts_agent(task):
@@ -68,7 +70,10 @@ def follow_claims(step: Step) -> None:
 
 
 def claim_files(step: Step, state: TaskState) -> None:
-    """Have a suspended round wait for its claim, or a merge for the end of a reservation."""
+    """Write `FilesClaimed` to `proposals` for a task's round, and mark the task as waiting for the grant.
+
+    A task whose proposal is being merged only waits until no other task reserves its files.
+    """
     state = _measure_rework(step, state)
     state = _update(step, state, status=ClaimStatus.WAITING, round=state.task.round)
     claims = step.job.claims

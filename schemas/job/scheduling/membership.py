@@ -1,7 +1,9 @@
-"""A job that is queued or in a group waits, without a task or a deadline, until it is admitted.
+"""Keeps a job waiting until its group, or its owner's queue, admits it.
 
-Its log also keeps wishes for its target, since a dropped job must not push. `schemas.group.life` decides what
-else follows from them.
+The job has no task and no deadline meanwhile.
+
+The job's log also stores users' requests for its target, since a job whose target was dropped must not push.
+`schemas.group.life` decides what else follows from those requests.
 """
 
 from codeconvoy.schemas.errors import BadInput
@@ -58,7 +60,7 @@ def admit(step: Step, fact: JobAdmitted) -> None:
 
 
 def on_group_changed(step: Step, fact: GroupChanged) -> None:
-    """Fold a fact of an old log. A group now has its own key."""
+    """Fold a `GroupChanged` fact. Only logs before 0.8.0 have it: a group now has its own Kafka key."""
     membership = step.job.membership
     if membership.group is None:
         return

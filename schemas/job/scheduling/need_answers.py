@@ -39,7 +39,10 @@ def with_answers(state: TaskState, answers: Sequence[TaskAnswer]) -> TaskState:
 
 
 def carry_answers(job: JobState, states: Iterable[TaskState]) -> tuple[CarriedAnswer, ...]:
-    """Return the answers for a job that continues these tasks, in this order."""
+    """Return the answers of needed tasks that a retry or a follow-up has to pass on to these tasks.
+
+    Each answer lists the positions in `states` of the tasks that get it.
+    """
     readers: dict[TaskAnswer, list[int]] = {}
     for index, state in enumerate(states):
         for answer in answers_for(job, state):

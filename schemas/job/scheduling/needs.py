@@ -20,7 +20,10 @@ from codeconvoy.schemas.parts.messages import TaskAnswer
 
 
 def order_tasks(step: Step, specs: Sequence[TaskSpec]) -> None:
-    """Give the tasks that were just created names, sets and priorities, and hold back those with needs."""
+    """Copy `id`, `needs`, `together` and `priority` from `specs` to the tasks that were just created.
+
+    A task with `needs` is then held back, and the others are dispatched in the order of their priorities.
+    """
     carried: dict[int, list[TaskAnswer]] = {}
     for earlier_answer in step.spec.retry.answers:
         for index in earlier_answer.tasks:

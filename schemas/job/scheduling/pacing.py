@@ -1,9 +1,9 @@
 """Decides how many goals may run at once, so that a budget pays for finished goals instead of drafts.
 
-A further goal starts only if the remaining budget covers it with a margin, or covers all of a few goals:
-see `affordable_goals`. A goal that has begun needs no margin, since a pause costs time and the vendor's
-cache. The least advanced goals pause only if the rest is unlikely to finish all: see `goals_to_run`.
-Amounts are billionths of a dollar.
+A further goal starts only if the remaining budget covers it with a margin, or if only a few goals are left
+and the budget covers all of them: see `affordable_goals`. A goal that has begun needs no margin, since a
+pause costs time, and lets the vendor's prompt cache expire. The least advanced goals pause only if the
+remaining budget is unlikely to finish all goals: see `goals_to_run`. Amounts are billionths of a dollar.
 """
 
 from collections.abc import Sequence
@@ -42,9 +42,10 @@ def expected_cost(costs: GoalCosts) -> float:
 
 
 def affordable_goals(rest: int, costs: GoalCosts, working: Sequence[int], waiting: Sequence[int]) -> int:
-    """Return how many goals the remaining budget is likely to cover, counting `working` before `waiting`.
+    """Return how many goals the remaining budget, `rest`, is likely to pay for.
 
-    Both sequences hold each goal's cost so far, in the order in which the goals are served.
+    `working` holds what each running goal has cost so far, and `waiting` the same for the other goals. The
+    goals get money in that order.
     """
     expected = expected_cost(costs)
     remaining = (max(expected - spent, LEAST_REMAINING * spent) for spent in (*working, *waiting))
@@ -60,7 +61,10 @@ def affordable_goals(rest: int, costs: GoalCosts, working: Sequence[int], waitin
 
 
 def goals_to_run(rest: int, costs: GoalCosts, working: Sequence[int], waiting: Sequence[int]) -> int:
-    """Return how many goals go on or start. The arguments are those of `affordable_goals`."""
+    """Return how many goals may run now, given the remaining budget `rest`. The other goals wait or pause.
+
+    `working` and `waiting` hold what each goal has cost so far, as for `affordable_goals`.
+    """
     goals = (*working, *waiting)
     usual = costs.ended_nano_usd / costs.ended if costs.ended else FIRST_GUESS
     needs = accumulate(max(usual - spent, SHARE_TO_FINISH * spent) for spent in goals)

@@ -86,12 +86,12 @@ def _rank(step: Step, task_id: str) -> tuple[int, int]:
 
 
 def waits_for_money(job: JobState, state: TaskState) -> bool:
-    """Return whether an agent is free for a task, but the rest of the budget is kept for other goals."""
+    """Return whether a task waits because the remaining budget is kept for other goals, not for an agent."""
     return job.slots.lacks_money and state.task.task_id in job.slots.queue
 
 
 def count_goal_cost(step: Step, task_id: str, spent: Amounts) -> None:
-    """Add the cost of a call to its goal, and start or pause goals by what is left now."""
+    """Add the cost of a model call to its goal, and start or pause goals according to the budget left."""
     if step.job.switches.paces_goals and not step.job.ended and step.job.ends_as is None:
         if (state := step.tasks.get(task_id)) is not None:
             _add_cost(step, state, spent.nano_usd)
@@ -192,13 +192,16 @@ def _without_ended(step: Step, costs: GoalCosts) -> GoalCosts:
 
 
 def is_paused(step: Step, state: TaskState, answer: Answer) -> bool:
-    """Return whether an answer confirms the pause of a goal."""
+    """Return whether `answer` voids a round that the job has paused to save money for other goals."""
     is_void = answer.kind is AnswerKind.VOID and not answer.is_over_budget
     return is_void and state.task.task_id in step.job.slots.pausing and step.job.ends_as is None
 
 
 def queue_paused(step: Step, state: TaskState) -> None:
-    """Begin the next round of a paused goal, as if it was stopped and continued. The round is then queued."""
+    """Begin the next round of a goal that was paused to save money. The round does not count as an attempt.
+
+    `limit_agents` then holds that round back until the budget covers it.
+    """
     stopped = step.move(state.with_free_round(), TaskEvent.CANCELLED)
     assert stopped is not None, "an open task can be cancelled"
     step.send_again(stopped, None, state.strategy)

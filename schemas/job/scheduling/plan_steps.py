@@ -99,13 +99,19 @@ def _find_steps(job: JobState | Step, specs: Sequence[TaskSpec]) -> Iterator[Pla
 
 
 def describe_steps(steps: Sequence[PlanStep], with_details: Collection[str]) -> tuple[StepStatus, ...]:
-    """Return the steps as their planner gets them. `with_details` has the ids of some of their tasks."""
+    """Return the state of each step of a plan, for the planner's next turn.
+
+    A step whose task id is in `with_details` also gets its agent's report, or the reason for its failure.
+    """
     detail_chars = min(MAX_DETAIL_CHARS, MAX_DETAILS_CHARS // max(1, len(with_details)))
     return tuple(step.describe(detail_chars if step.task_id in with_details else 0) for step in steps)
 
 
 def plan_for_retry(job: JobState, repeated: Collection[str]) -> EarlierPlan | None:
-    """Return what a retry needs to continue a job's planner. The retry runs the tasks in `repeated` again."""
+    """Return the planner and the settled steps of a job's plan, for its retry; None if it has no planner.
+
+    `repeated` has the ids of the tasks that the retry runs again. All other steps are settled.
+    """
     if not job.planner:
         return None
     settled = (step.describe() for step in steps_of(job) if step.task_id not in repeated)

@@ -60,9 +60,10 @@ def list_failed_sets(job: JobState | Step) -> list[FailedSet]:
 
 
 def return_set(step: Step, name: str, advice: Mapping[str, str]) -> None:
-    """Have the tasks in `advice` mend a failed set, each with its advice; all members if it names none.
+    """Send tasks back to their agents, because their set's joint change has failed the check.
 
-    If the named tasks have no round left, the others get their turn. If no member has one, all fail.
+    `advice` has a message for each task that is to repair the failure, by task id. If it is empty, or those
+    tasks have no round left, all members are sent back. If no member has a round left, all fail.
     """
     task_set = step.job.sets.get(name)
     if task_set is None or (failure := task_set.failure) is None:
@@ -80,12 +81,18 @@ def return_set(step: Step, name: str, advice: Mapping[str, str]) -> None:
 
 
 def join_again(step: Step, name: str) -> None:
-    """Forget a set's failure without asking a member to mend it, because a further part is on its way."""
+    """Clear a set's failed check without sending a task back, since a member is already adding more edits.
+
+    The set's parts are merged and checked again once that member has finished.
+    """
     _put_set(step, name, failure=None)
 
 
 def join_set(step: Step, state: TaskState, name: str) -> TaskState:
-    """Return a task that is yet to be dispatched as a member of a set. Without a gate, there are no sets."""
+    """Add a task that is not dispatched yet to the set `name`, whose tasks land as one. Return the task.
+
+    In a job without a gate, the task joins no set.
+    """
     task = state.task
     for other, task_set in step.job.sets.items():
         if task.task_id in task_set.members:  # a planner has rewritten the task
@@ -102,12 +109,15 @@ def open_members(job: JobState | Step, name: str) -> list[TaskState]:
 
 
 def find_carrier(job: JobState | Step, name: str) -> TaskState | None:
-    """Return the member in whose round a set's joint change is on its way."""
+    """Return the task of set `name` in whose open round the set's joint change is proposed; else None."""
     return next((member for member in open_members(job, name) if member.joint.work), None)
 
 
 def follow_sets(step: Step) -> None:
-    """Join each set whose members all wait, and take back the joint changes that are out of date."""
+    """Have a set's parts merged once all its tasks wait, and void the joint changes that are out of date.
+
+    A joint change is out of date if a member has got a message, or if the set's members have changed.
+    """
     for name in step.job.sets if step.job.status is JobStatus.RUNNING else ():
         members = open_members(step, name)
         addressed = [member for member in members if _has_new_message(step, member)]
@@ -128,7 +138,7 @@ def follow_sets(step: Step) -> None:
 
 
 def withdraw_part(step: Step, state: TaskState) -> bool:
-    """Take back the joint change that has a waiting member's part. Return whether there is one."""
+    """Void the joint change that contains a waiting task's edits. Return whether there is such a change."""
     carrier = find_carrier(step, state.task.terms.together) if state.waits_for_set else None
     if carrier is not None:
         _withdraw(step, carrier)
@@ -139,7 +149,10 @@ def withdraw_part(step: Step, state: TaskState) -> bool:
 
 
 def with_joint_base(step: Step, state: TaskState, fact: RoundAnswered) -> TaskState:
-    """Let a set's next rounds begin on the joint change that an answer returns. Return the answered task."""
+    """If a set's joint change was held or has failed the check, let the members' next rounds build on it.
+
+    `state` is the task whose round `fact` answers. Return that task with its new `stacked_on`.
+    """
     answer = fact.answer
     is_held = answer.kind is AnswerKind.HELD
     is_refused = answer.kind is AnswerKind.SENT_BACK and bool(answer.check_output or answer.weakened)
@@ -153,7 +166,7 @@ def with_joint_base(step: Step, state: TaskState, fact: RoundAnswered) -> TaskSt
 
 
 def on_member_answered(step: Step, state: TaskState, fact: RoundAnswered) -> bool:
-    """Handle the end of a member's round. Return False if the rules for all other tasks apply."""
+    """Handle the end of a round of a task in a set. Return False if the ordinary rules apply instead."""
     answer = fact.answer
     if not state.task.terms.together or step.job.status is not JobStatus.RUNNING:
         return False
@@ -202,7 +215,10 @@ def _on_setback(step: Step, name: str, answer: Answer) -> None:
 
 
 def end_set(step: Step, carrier: TaskState) -> tuple[TaskState, list[TaskState]]:
-    """Dissolve a set whose joint change has landed. Return its carrier, and the others that are done now."""
+    """Take the tasks out of a set whose joint change has landed.
+
+    Return the carrier, in whose round the change has landed, and the other members, which are done now.
+    """
     if carrier.joint.work is None:
         return carrier, []
     name = carrier.task.terms.together

@@ -1,7 +1,8 @@
 """The state of a campaign. Its size depends on the open and the failed tasks, not on those that are done.
 
-A new lowest count is progress. A correct fix can reveal problems, so a change that does not lower the count
-is progress too, but only a limited number of times. Only a new lowest count renews that allowance.
+The *count* is the number of problems that the finder lists. A new lowest count is progress. A correct fix can
+reveal further problems, so a change that does not lower the count is progress too, but only a limited number
+of times. Only a new lowest count renews that allowance.
 """
 
 from enum import StrEnum
@@ -50,7 +51,7 @@ class Miscount(msgspec.Struct, frozen=True, gc=False):
 
 
 class OpenShare(Part, frozen=True, kw_only=True):
-    """A campaign's task whose unit has not ended."""
+    """A campaign's task that has not ended, with the problems that it was given."""
 
     attempt: ShareAttempt
     since: int
@@ -62,10 +63,11 @@ class OpenShare(Part, frozen=True, kw_only=True):
 
 
 class Trend(Part, frozen=True, kw_only=True):
-    """Distinguishes a count that rises because fixes reveal problems from one that only oscillates.
+    """The course of a campaign's number of problems, from which it decides whether it still makes progress.
 
-    Each advance makes `(lowest, rises_left, mark)` smaller in lexicographic order. So there are finitely
-    many, and a campaign stops a few tasks after the last one.
+    The number may rise because fixes reveal problems, or it may only oscillate. Each step of progress makes
+    `(lowest, rises_left, mark)` smaller in lexicographic order. So there are finitely many such steps, and a
+    campaign stops a few tasks after the last one.
     """
 
     lowest: int = 0
@@ -145,7 +147,7 @@ class Campaign(Part, frozen=True, kw_only=True):
 
     @property
     def idle_tasks(self) -> int:
-        """The number of tasks that are known to have ended since the last progress."""
+        """The number of tasks that ended between the campaign's last progress and the finder's latest run."""
         return self.seen_ended - self.ended_at_fall
 
 
@@ -154,7 +156,7 @@ def agents_of(spec: JobSpec) -> int:
 
 
 def follow_trend(campaign: Campaign, count: int) -> tuple[Trend, bool]:
-    """Return the trend with a campaign's next count, and whether that count is an advance."""
+    """Return a campaign's trend with its next count of problems, and whether that count is progress."""
     risen = campaign.trend.risen + max(0, count - campaign.left) if campaign.curve else 0
     trend = campaign.trend.updated(changes=campaign.seen_changes, risen=risen)
     if not campaign.curve or count < trend.lowest:

@@ -51,9 +51,9 @@ def _constant(found: re.Match[str]) -> str:
 
 
 def noted(troubles: tuple[Trouble, ...], reason: str, round_: int) -> tuple[Trouble, ...]:
-    """Return the troubles of a task after one more report, the latest last.
+    """Return a task's causes of delay with `reason` added as the latest one.
 
-    A cause counts once in each round: a report that comes twice changes nothing.
+    A cause counts once in each round, so a repeated report changes nothing.
     """
     cause = cause_of(reason)
     known = next((trouble for trouble in troubles if cause_of(trouble.reason) == cause), None)

@@ -169,7 +169,10 @@ class TaskSet(Part, frozen=True, kw_only=True):
 
 
 class Following(Part, frozen=True, kw_only=True):
-    """A job's way to the tip of its ref. The rules are in `following` and `carrying`."""
+    """A job's progress in moving its result onto the tip of the user's branch.
+
+    The rules are in `following` and `carrying`.
+    """
 
     pending: tuple[CarriedChange, ...] = ()
     """The changes to carry that have no task yet."""
@@ -201,7 +204,7 @@ class InboxState(Part, frozen=True, kw_only=True):
 
 
 class Membership(Part, frozen=True, kw_only=True):
-    """A job's place in its group, or in its owner's queue. The rules are in `membership`."""
+    """A job's state as a member of a group, or in its owner's queue. The rules are in `membership`."""
 
     group: GroupSpec | None = None
     stated_at: int = 0
@@ -220,7 +223,7 @@ class Membership(Part, frozen=True, kw_only=True):
     version: int = 0
     """The `WantedVersion.number` whose options the job has."""
     planned_version: int = 0
-    """The one with which its group has planned it."""
+    """The `WantedVersion.number` with which the group has planned the job."""
     request: TargetRequest = TargetRequest.NONE
     wanted: WantedVersion = WantedVersion()
     wanted_spec: JobSpec | None = None
@@ -243,7 +246,7 @@ class Membership(Part, frozen=True, kw_only=True):
 
 
 class PullNotes(Part, frozen=True, kw_only=True):
-    """The facts about a pull request that are on this job's log. The rules are in `pull_notes`."""
+    """What one job's log holds about its pull request, such as the last report. See `pull_notes`."""
 
     link: PullRequestLink | None = None
     """The link after the latest `convoy publish`."""
@@ -311,7 +314,7 @@ class Dependencies(Part, frozen=True, kw_only=True):
 
 
 class SetMember(Part, frozen=True, kw_only=True):
-    """A task's share in the joint change of its set. The rules are in `together`."""
+    """A task's state as a member of a set of tasks that land as one change. The rules are in `together`."""
 
     part: int | None = None
     """The offset of the task's latest part on `proposals`."""
@@ -324,7 +327,10 @@ class SetMember(Part, frozen=True, kw_only=True):
 
 
 class WaitState(Part, frozen=True, kw_only=True):
-    """The progress of a task's wait, which can extend its deadline. The rules are in `deadlines`."""
+    """What has happened while a task waits for a worker, a merge or the gate.
+
+    These events can extend the task's deadline. The rules are in `deadlines`.
+    """
 
     answered_before: int = 0
     """The role's count in `JobState.answered` when the deadline was set. If it grows, the queue moves."""
@@ -336,7 +342,7 @@ class WaitState(Part, frozen=True, kw_only=True):
     """Why the gate has put off the queued proposal; empty if it has not. No rule of the fold reads it."""
 
     def reminded(self) -> Self:
-        """Return a copy with one more reminder."""
+        """Return a copy that counts one more deadline which has passed during the wait."""
         return self.updated(reminders=self.reminders + 1)
 
 
@@ -372,7 +378,7 @@ class ConflictState(Part, frozen=True, kw_only=True):
 
 
 class PaidTurns(Part, frozen=True, kw_only=True):
-    """What is needed to count the turns of a task's agent. The rules are in `turn_counts`."""
+    """The number of turns of a task's agent by reason, and the cause of its next turn. See `turn_counts`."""
 
     next_cause: TurnCause = TurnCause(TurnReason.FIRST)
     latest: str = ""
@@ -465,7 +471,10 @@ class ConversationState(Part, frozen=True, kw_only=True):
 
 
 class TaskControl(Part, frozen=True, kw_only=True):
-    """Why a task was stopped, or has another role. The rules are in `stopping` and `escalation`."""
+    """Whether a task was stopped, dropped or given to another role, and why.
+
+    The rules are in `stopping` and `escalation`.
+    """
 
     stop_reason: str = ""
     """Set from the request to stop the task until it is continued, unless it lands first."""

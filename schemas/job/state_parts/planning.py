@@ -7,7 +7,7 @@ from codeconvoy.schemas.parts.plan_records import PlanRevision, PlanVerdict, Ste
 
 
 class ProgressMark(Part, frozen=True, kw_only=True):
-    """How far a job had come when its planner got a turn."""
+    """A job's progress at the start of a planner's turn. It shows later whether a revision has helped."""
 
     changes: int = 0
     """The number of the job's landed changes."""
@@ -25,7 +25,7 @@ class ProgressMark(Part, frozen=True, kw_only=True):
 
 
 class Planning(Part, frozen=True, kw_only=True):
-    """A planner's further turns, and what has come of them."""
+    """The state of a running plan: the planner's turns, what it was shown, its revisions and its verdict."""
 
     turns: tuple[str, ...] = ()
     """The ids of the planner's tasks, also those of earlier jobs, the latest first."""

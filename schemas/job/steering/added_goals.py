@@ -13,7 +13,10 @@ from codeconvoy.schemas.parts.attachments import Attachment
 
 
 def listed_goals(job: JobState) -> tuple[TaskSpec, ...]:
-    """Return the tasks to which a goal can be added; none for a job on files, a campaign, or a mere plan."""
+    """Return a job's list of goals, if a user may add one to it; else empty.
+
+    No goal can be added to a job with tasks on single files, a campaign, or a job that only plans.
+    """
     spec = job.spec
     if spec is None or spec.mode != JobMode.GOALS or spec.until or spec.changes_nothing:
         return ()
@@ -21,7 +24,10 @@ def listed_goals(job: JobState) -> tuple[TaskSpec, ...]:
 
 
 def replace_goals(step: Step, tasks: tuple[TaskSpec, ...]) -> None:
-    """Store the job's list of tasks. A retry reads it, and so does a job that has not begun yet."""
+    """Replace the list of tasks in a job's plan, or else in its spec. This dispatches nothing.
+
+    A retry reads that list, and so does a job that has not begun yet.
+    """
     if step.job.planned is not None:
         step.change(planned=replace(step.job.planned, tasks=tasks))
     else:
@@ -29,7 +35,7 @@ def replace_goals(step: Step, tasks: tuple[TaskSpec, ...]) -> None:
 
 
 def add_goal(step: Step, goal: str, attachments: tuple[Attachment, ...] = ()) -> None:
-    """Give a goal to the role that is next.
+    """Add a goal to a running job. The roles of the job's goals get the added goals in turn.
 
     Raises:
         BadInput: the job has no list of goals, or the list is full.

@@ -71,7 +71,11 @@ def with_result(state: TaskState, result: Worked | Asked) -> TaskState:
 
 
 def without_answer(state: TaskState) -> TaskState:
-    """Return a task whose agent goes on without words of the user, after a question or incomplete work."""
+    """Return the task with a standard message for its agent, in place of one from the user.
+
+    After incomplete work, the message is to finish it. After a question, it is to decide alone. A blocked
+    agent is asked to try again.
+    """
     if state.is_incomplete and not state.unread:
         return _append(state, MessageSent(task_id=state.task.task_id, text=FINISH, by=""))
     if state.question:
@@ -187,7 +191,10 @@ def on_rule(step: Step, added: RuleAdded) -> None:
 
 
 def note_missed_rules(step: Step, state: TaskState) -> None:
-    """Have a task that lands without a rule get another round, as for any other message."""
+    """If a task's agent has not read one of the user's rules, mark the task for another round.
+
+    The same happens for any other message that an agent has missed.
+    """
     task_id = state.task.task_id
     inbox = step.job.inbox
     if any(message.is_rule for message in state.unread) and task_id not in inbox.addressed:
@@ -195,7 +202,7 @@ def note_missed_rules(step: Step, state: TaskState) -> None:
 
 
 def withdraw_proposals(step: Step) -> None:
-    """Void the queued rounds whose agents have missed a message."""
+    """Take a proposal out of the gate's queue, by voiding its round, if its agent has missed a message."""
     for task_id in step.job.inbox.addressed:
         state = step.tasks[task_id]
         if state.status is TaskStatus.QUEUED and is_outdated(step, state):
@@ -205,7 +212,7 @@ def withdraw_proposals(step: Step) -> None:
 
 
 def is_outdated(step: Step, state: TaskState) -> bool:
-    """Return whether a message came too late for a queued proposal, and a further round can follow it."""
+    """Return whether a queued proposal's agent has missed a user's message, and can get another round."""
     if state.queued is None or state.queued.delivered is None or step.job.ends_as is not None:
         return False
     is_by_person = state.suspended_by is TaskEvent.NEEDS_PERSON  # the agent's draft lacks that resolution
@@ -213,7 +220,7 @@ def is_outdated(step: Step, state: TaskState) -> bool:
 
 
 def on_withdrawn(step: Step, state: TaskState) -> None:
-    """Have the agent go on with the proposal that has left the queue. That costs no round."""
+    """Start a free round for an agent whose proposal has left the gate's queue because of a new message."""
     assert state.queued is not None, "the proposal was queued"
     _mark_delivered(step, [state.task.task_id])
     former = EarlierProposal(proposal=state.queued.proposal, has_landed=False)
@@ -222,7 +229,7 @@ def on_withdrawn(step: Step, state: TaskState) -> None:
 
 
 def deliver_messages(step: Step) -> None:
-    """Start another round of each task whose unit has ended without its latest message."""
+    """Start another round of each task that has ended before its agent read the user's latest message."""
     ended = [
         task_id for task_id in step.job.inbox.addressed if step.units[step.tasks[task_id].unit].stage.ended
     ]
@@ -274,7 +281,11 @@ def on_asked(step: Step, state: TaskState, asked: Asked) -> None:
 
 
 def on_late_answer(step: Step, state: TaskState) -> None:
-    """Let an agent decide its own question. A blocked one would only be paid to repeat itself."""
+    """Handle a question that nobody has answered by its deadline: the agent is told to decide by itself.
+
+    A blocked agent's task fails instead, since the agent would only be paid to repeat itself. If a plan waits
+    for acceptance, the job times out.
+    """
     if state.waiting_plan:  # `give_up_questions` then ends the task
         step.ends(
             JobStatus.TIMED_OUT, f"nobody accepted the plan within {step.spec.human.deadline_seconds} s"
@@ -291,7 +302,10 @@ def end_wait(step: Step, state: TaskState) -> None:
 
 
 def give_up_questions(step: Step) -> None:
-    """End the tasks that ask, if the job is ending, or has nothing else to do and does not wait."""
+    """Fail the tasks that wait for the user's answer, if the job no longer waits for it.
+
+    That is so if the job is ending, or if it has no other work and is not set to wait for answers.
+    """
     if not step.job.inbox.has_questions:
         return
     if step.job.ends_as is None and _keeps_questions_open(step):

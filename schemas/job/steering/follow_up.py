@@ -21,10 +21,11 @@ from codeconvoy.schemas.text.excerpts import MAX_REASON_CHARS
 def follow_up(
     job: JobState, states: Sequence[TaskState], attempt: int = 0, jobs: Sequence[JobState] = ()
 ) -> JobSpec:
-    """Return a job with the settings of `job` that continues these tasks, and those that they have blocked.
+    """Return a new job that continues the tasks `states`, and the tasks that were waiting only for them.
 
-    Its key follows from the tasks, so a repeated command starts no second job. `attempt` counts earlier
-    follow-ups that could not begin. `jobs` are those of `with_free_choice`.
+    The new job has the settings of the ended `job`. Its key is derived from the tasks, so a repeated command
+    starts no second job. `attempt` counts earlier follow-ups that could not begin. `jobs` are passed on to
+    `with_free_choice`.
     """
     assert job.spec is not None, "a job with tasks has a spec"
     key = follow_up_key([state.task.task_id for state in states], attempt)
@@ -121,15 +122,20 @@ def with_tasks(spec: JobSpec, tasks: Sequence[TaskSpec], retry: Retry) -> JobSpe
 
 
 def with_open_question(job: JobState, spec: JobSpec) -> JobSpec:
-    """If a job has ended before its work was cleared to land, keep its question about unchecked work."""
+    """Return `spec`, which continues `job`, with `confirms_unchecked` set if that is still undecided.
+
+    The user of `job` wanted to be asked before work lands without a check. If `job` has ended before its
+    preflight allowed changes to land, the next job has to ask instead.
+    """
     asks = job.spec is not None and job.spec.human.confirms_unchecked and not is_cleared(job)
     return replace(spec, human=replace(spec.human, confirms_unchecked=asks and job.switches.has_preflight))
 
 
 def with_free_choice(job: JobState, spec: JobSpec, jobs: Sequence[JobState] = ()) -> JobSpec:
-    """If the fleet chose a job's workspace, let it choose again: the branch may be merged or deleted.
+    """Return `spec`, which continues `job`, without a workspace if the fleet had chosen that of `job`.
 
-    A retry may name the workspace of its earlier attempt, so these are looked up in `jobs`.
+    The fleet then chooses again, since the result branch may have been merged or deleted. A retry may name a
+    workspace that the fleet chose for an earlier job, so the earlier jobs are looked up in `jobs`.
     """
     works = (state.task.work for attempt in _attempts(job, jobs) for state in attempt.tasks.values())
     if not any(isinstance(work, ImportWork) and work.chooses_workspace for work in works):
@@ -141,7 +147,7 @@ def with_free_choice(job: JobState, spec: JobSpec, jobs: Sequence[JobState] = ()
 
 
 def is_replaceable(job: JobState, jobs: Sequence[JobState]) -> bool:
-    """Return whether the work of a job may move to another workspace, since the user has named none."""
+    """Return whether a job's work may move to a new workspace: the user named no workspace or branch."""
     return job.spec is not None and not (job.spec.branch or with_free_choice(job, job.spec, jobs).workspace)
 
 

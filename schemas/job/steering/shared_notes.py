@@ -33,7 +33,7 @@ MAX_DECISION_CHARS = 4_000
 
 
 def on_shared_message(step: Step, state: TaskState, sent: MessageSent) -> None:
-    """Give a user's message to its task and, if that is a step, to the other open steps.
+    """Give a user's message to a task and, if the task is a step of a plan, to the other open steps too.
 
     Raises:
         BadInput: the task can't take it, or the shared messages would not fit into the records of tasks.
@@ -61,7 +61,10 @@ def on_note(step: Step, shared: NoteShared) -> None:
 
 
 def carry_notes(job: JobState, states: Iterable[TaskState]) -> StepNotes:
-    """Return the notes for a job that continues these tasks, with the answers that came after the end."""
+    """Return what a plan's steps have shared, for a new job that continues the tasks `states`.
+
+    That includes the messages that users have sent to unfinished steps after `job` had ended.
+    """
     notes = job.notes
     for state in states:
         if (ended := job.tasks.get(state.task.task_id)) is not None and ended.status.is_unfinished:

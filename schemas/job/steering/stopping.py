@@ -23,7 +23,9 @@ _NOT_DISPATCHED = (TaskStatus.WAITING, TaskStatus.HELD, TaskStatus.ASKING)
 
 
 def author_of(job: JobState | Step, state: TaskState) -> TaskState:
-    """Return the task that `convoy cancel` and `convoy retry` apply to: a reviewer stands for its author.
+    """Return the task that `convoy cancel` and `convoy retry` apply to, if they name the task `state`.
+
+    For a reviewer or a tester, that is the author of the change. Otherwise it is the task itself.
 
     Raises:
         BadInput: the task is not part of an author's work.
@@ -105,7 +107,7 @@ def on_role_unavailable(step: Step, fact: RoleUnavailable) -> None:
 
 
 def stop_unavailable_roles(step: Step) -> None:
-    """Void the rounds that no worker will take."""
+    """Stop the dispatched tasks of the roles for which the fleet can't start a worker."""
     following = step.job.following
     if not following.unavailable_roles or step.job.spec is None:
         return
@@ -125,14 +127,14 @@ def stop_unavailable_roles(step: Step) -> None:
 
 
 def count_call(step: Step, task_id: str, spent: Amounts) -> None:
-    """Add the cost of a call to its task, if the job limits that."""
+    """Add the cost of a model call to its task, if the job has a `--task-budget`."""
     if step.spec.budget.task_usd and not step.job.ended and (state := step.tasks.get(task_id)) is not None:
         control = state.control.updated(nano_usd=state.control.nano_usd + spent.nano_usd)
         step.put_task(replace(state, control=control))
 
 
 def with_cost_stop(step: Step, state: TaskState) -> TaskState:
-    """Return a task that needs its agent again, marked as stopped if it has reached its limit."""
+    """Return the task marked as stopped if it has cost `--task-budget` or more, and otherwise unchanged."""
     spent = state.control.nano_usd / NANO
     limit = step.spec.budget.task_usd
     if state.is_stopped or not 0 < limit <= spent:
@@ -143,7 +145,10 @@ def with_cost_stop(step: Step, state: TaskState) -> TaskState:
 
 
 def stop_if_over_limit(step: Step, task_id: str, round_: int) -> None:
-    """Stop an agent that begins a call beyond its limit. Its worker may not know what a killed one spent."""
+    """Stop a task whose agent begins a model call although the task has used up `--task-budget`.
+
+    The worker can't always notice that: it may not know what an earlier, killed worker has spent.
+    """
     state = step.tasks.get(task_id)
     if state is None or (state.status, state.task.round) != (TaskStatus.DISPATCHED, round_):
         return

@@ -33,12 +33,12 @@ def switch_agent(step: Step, state: TaskState, choice: AgentChoice) -> None:
 
 
 def was_switched(step: Step, state: TaskState, answer: Answer) -> bool:
-    """Return whether a round has ended only because its goal goes on with another choice."""
+    """Return whether a round was voided because the user has chosen another agent, model or effort."""
     is_switched = state.task.switched_round == state.task.round
     return is_switched and answer.kind is AnswerKind.VOID and step.job.ends_as is None
 
 
 def on_model_called(step: Step, fact: ModelCalled) -> None:
-    """Note what an agent really calls. No rule of the fold reads that: views do."""
+    """Store the model and the effort that a task's agent has really requested. Only views read them."""
     if (state := step.tasks.get(fact.task_id)) is not None:
         step.put_task(replace(state, control=state.control.updated(called=fact)))

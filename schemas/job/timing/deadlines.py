@@ -30,7 +30,7 @@ from codeconvoy.schemas.text.excerpts import MAX_REASON_CHARS
 
 
 def current(step: Step, task_id: str, round_: int) -> TaskState | None:
-    """Return a task if this round of it is open."""
+    """Return the state of a task if `round_` is its present round and is still open; else None."""
     state = step.tasks.get(task_id)
     if state is not None and state.task.round == round_ and state.status.is_open:
         return state
@@ -38,7 +38,10 @@ def current(step: Step, task_id: str, round_: int) -> TaskState | None:
 
 
 def on_dispatched(step: Step, fact: TaskDispatched) -> None:
-    """Set the missing deadlines. A repeated fact may belong to an earlier wait, and is ignored."""
+    """Set the deadline of the rounds, or of the job, that a `TaskDispatched` fact names and that have none.
+
+    A fact whose deadline has passed already is ignored: it may be repeated from an earlier wait.
+    """
     job = step.job
     if fact.deadline <= job.passed:
         return
@@ -58,9 +61,10 @@ def on_dispatched(step: Step, fact: TaskDispatched) -> None:
 
 
 def on_waiting(step: Step, fact: TasksWaiting) -> None:
-    """Record that a role's queue is moving, and give the job back the time that it has waited for others.
+    """Handle a worker's report that tasks of the job wait for a slot, while the worker's queue is moving.
 
-    An author's round may be in the queue of a merge worker.
+    The waiting rounds then don't time out, and the job's deadline moves by the time that it has waited for
+    other jobs. An author's round may also be waiting in the queue of a merge worker.
     """
     dispatched = [state for state in step.tasks.values() if state.status is TaskStatus.DISPATCHED]
     roles = {state.task.role for state in dispatched if task_for_worker(state).role == fact.role}
@@ -181,7 +185,10 @@ def _delays(step: Step) -> str:
 
 
 def on_delayed(step: Step, fact: TaskDelayed) -> None:
-    """Record why a round is delayed. A delayed merge has reached a worker, so its deadline starts again."""
+    """Record a worker's report that a task's round is delayed, for example by an outage.
+
+    A delayed merge has at least reached a worker, so its deadline starts again.
+    """
     if fact.is_preparing:
         on_preparing(step, fact)
         return
@@ -199,7 +206,10 @@ def on_delayed(step: Step, fact: TaskDelayed) -> None:
 
 
 def on_merge_begun(step: Step, fact: MergeBegun, timestamp: int) -> None:
-    """Wait for the merge of a task's proposal. A closed job merges nothing."""
+    """Mark a task as merging, since its proposal conflicts with changes that have landed.
+
+    The fact is ignored if it is late, or if the job is closed.
+    """
     state = current(step, fact.task_id, fact.round)
     if state is None or step.job.is_closed:
         return

@@ -31,7 +31,7 @@ def on_check_running(step: Step) -> None:
 
 
 def extend_while_checking(step: Step) -> None:
-    """Count a job's default time limit from now, unless it has waited for checks for too long."""
+    """Start a job's default time limit again while a check runs, for at most `MAX_CHECKING_SECONDS`."""
     now = step.job.pauses.seen_at
     since = step.job.gate.checking_since or now
     if step.job.switches.waits_for_checks and now - since < 1000 * MAX_CHECKING_SECONDS:

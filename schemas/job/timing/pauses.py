@@ -41,7 +41,10 @@ def next_beat(job: JobState) -> int:
 
 
 def find_pause(job: JobState, deadline: int, now: int) -> FleetPaused | None:
-    """Return the pause that ends now, if the orchestrator is late for a heartbeat or for this deadline."""
+    """Return a `FleetPaused` fact if the orchestrator is late for a heartbeat or for `deadline`; else None.
+
+    The fleet then has not run since the orchestrator last wrote about the job.
+    """
     deadline_at = max(deadline, job.pauses.seen_at) if deadline >= 0 else NEVER
     due = min(next_beat(job), deadline_at)
     is_late = job.pauses.seen_at and now - due > 1000 * LATE_SECONDS

@@ -46,7 +46,10 @@ def next_wait(job: JobState) -> int | None:
 
 
 def next_look(job: JobState) -> int | None:
-    """Return when to call `timed_facts` next: at `next_wait`, or earlier for a heartbeat."""
+    """Return when the orchestrator has to check a job's timers next: at a deadline, or for a heartbeat.
+
+    It calls `timed_facts` at that time. None: the job has no timer.
+    """
     wait = next_wait(job)
     if wait is None:
         return None
@@ -54,7 +57,11 @@ def next_look(job: JobState) -> int | None:
 
 
 def timed_facts(job: JobState, now: int) -> list[FactPayload]:
-    """Return the facts that are due: a pause that has ended, then `due_facts`, or else a heartbeat."""
+    """Return the facts that the orchestrator has to write now for a job's timers.
+
+    These are a `FleetPaused` if the fleet has not run for a while, and then the facts of `due_facts`. If
+    there are none, the result is a heartbeat.
+    """
     if (wait := next_wait(job)) is None:
         return []
     if (pause := find_pause(job, wait, now)) is not None:

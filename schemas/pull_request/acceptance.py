@@ -1,10 +1,12 @@
 """Decides whether a person has accepted the present content of a pull request.
 
-An acceptance is about one head. It also holds for a later one if only merges of the base, without a model,
-have led there. An agent's edit or any other push ends it, whatever the forge makes of the approval.
+An acceptance is an approval, `/convoy merge` or `convoy pr merge`, and is about one head commit. It also
+holds for a later head if only merges of the base, without a model, have led there. An agent's edit or any
+other push ends the acceptance, even if the forge still shows the approval.
 
-A comment names no commit, and nor does GitLab's approval. It counts for the head of the *previous* look,
-since it may have been written before a push that came in between. This needs no clock.
+A comment names no commit, and nor does GitLab's approval. Such an acceptance counts for the head of the
+*previous* poll, since it may have been written before a push that came between the two polls. This rule needs
+no clock.
 """
 
 from collections.abc import Iterable
@@ -19,7 +21,7 @@ from codeconvoy.schemas.pull_request.record import PullRecord
 def remember_acceptances(
     memory: PullMemory, record: PullRecord, seen: PullObservation, now: int
 ) -> PullMemory:
-    """Return the memory with the acceptances of one more look."""
+    """Return the memory with the approvals and merge commands of the latest poll, each tied to a commit."""
     if record.running or seen.state is not PullRequestState.OPEN:  # reviews are not read then
         return memory
     given = list(seen.acceptances)
@@ -59,7 +61,10 @@ def _remember_dismissed(memory: PullMemory, seen: PullObservation) -> PullMemory
 
 
 def select_valid(acceptances: Iterable[PullAcceptance], seen: PullObservation) -> tuple[PullAcceptance, ...]:
-    """Return the acceptances that are about the content of the observed head."""
+    """Return the acceptances that hold for a pull request's present head.
+
+    They are of that head, or of an earlier one into which only the base was merged since.
+    """
     return tuple(one for one in acceptances if one.head in (seen.head, *seen.same_work))
 
 
@@ -69,5 +74,5 @@ def is_accepted(memory: PullMemory, seen: PullObservation) -> bool:
 
 
 def is_approved(memory: PullMemory, seen: PullObservation) -> bool:
-    """Return whether somebody has agreed to it in a review or a command, even if the merge needs more."""
+    """Return whether somebody has approved or accepted a pull request, even if its merge needs more."""
     return seen.has_approval or is_accepted(memory, seen)

@@ -1,4 +1,4 @@
-"""Words a pull request's place in the queue, and chooses the commit status that shows it."""
+"""Describes what a pull request waits for in the merge queue, and chooses its `convoy/base` commit status."""
 
 from codeconvoy.schemas.parts.pull_records import CiOutcome, CommitStatus, RetestOutcome
 from codeconvoy.schemas.parts.queue_records import QueueNeed
@@ -13,7 +13,11 @@ _STOPPED = "the work was stopped, so the fleet does not merge it; "
 
 
 def choose_status(situation: PullSituation) -> CommitStatus | None:
-    """Return the status that the head should have. It is green only for a pass on the present base alone."""
+    """Return the `convoy/base` commit status that a pull request's head should have; None for no status.
+
+    Only a retest on the present base, without other pull requests, can make it green. It is also green if the
+    pull request is left to the forge's own merge queue.
+    """
     status = _choose_queue_status(situation)
     if not situation.record.is_stopped or situation.wish:
         return status
@@ -47,7 +51,10 @@ def _choose_queue_status(situation: PullSituation) -> CommitStatus | None:
 
 
 def describe_wait(situation: PullSituation) -> str:
-    """Return its place, and what it waits for. The text quotes no output, since it may be public."""
+    """Describe a pull request's place in the merge queue, and what it waits for.
+
+    The text quotes no output of a check, since it may be public.
+    """
     place = situation.permit.place
     wait = _name_wait(situation)
     if not place:
@@ -57,7 +64,7 @@ def describe_wait(situation: PullSituation) -> str:
 
 
 def list_remarks(situation: PullSituation) -> list[str]:
-    """Return what the person who merges should know about the base."""
+    """Return notes for the person who merges a pull request, such as a conflict or a failed retest."""
     remarks = []
     retest = situation.retest
     entry = situation.memory.entry

@@ -64,7 +64,10 @@ class CiVerdict:
 
     @cached_property
     def counted(self) -> list[SeenCheck]:
-        """The checks that decide."""
+        """The checks that decide the verdict: the required ones, or all if none is required.
+
+        Other jobs count too if they may be the reason why a required check has not passed.
+        """
         return [check for check in self._checks if self._counts(check)]
 
     @cached_property
@@ -73,7 +76,7 @@ class CiVerdict:
 
     @property
     def optional_failures(self) -> tuple[str, ...]:
-        """The names of the red checks that don't decide."""
+        """The names of the failed CI checks that don't count for the verdict, as they are optional."""
         return _with_failed((), [check for check in self._checks if not self._counts(check)])
 
     @cached_property
@@ -100,18 +103,21 @@ class CiVerdict:
 
     @property
     def skipped(self) -> list[str]:
-        """The names of the skipped jobs that the verdict may rest on."""
+        """The names of the skipped CI jobs in the workflows of the required checks, or in all if none is."""
         return [check.name for check in self._related if check.outcome is CiOutcome.SKIPPED]
 
     @property
     def is_running(self) -> bool:
-        """Whether more failures may follow. Besides, GitHub repeats a job only after its whole run."""
+        """Whether a check that counts is still running, so that more failures may follow.
+
+        A rerun has to wait for that too, since GitHub repeats a job only after its whole workflow run.
+        """
         is_recent = self.now < self.memory.checks_at + STATUS_MS
         return any(workflow or is_recent for workflow in _running_workflows(self.counted))
 
     @property
     def grace(self) -> str:
-        """The reason to wait for further checks although the forge would accept these; else empty."""
+        """The reason to wait for checks that may still appear, although none is red or open; else empty."""
         if self.failed or self.undecided:
             return ""
         if self.now < self._silence_ends_at:
@@ -129,7 +135,7 @@ class CiVerdict:
 
     @property
     def is_accepted(self) -> bool:
-        """Whether the forge would accept the checks, and no further one is awaited."""
+        """Whether a verdict of CI is expected, and no check has failed, is undecided or may still appear."""
         return self._is_expected and not (self.failed or self.undecided or self.grace)
 
     @property
@@ -139,7 +145,7 @@ class CiVerdict:
 
     @property
     def may_skip_draft(self) -> bool:
-        """Whether CI may have left out jobs because the pull request is a draft."""
+        """Whether the pull request is a draft and CI has skipped jobs, perhaps for that reason."""
         return self.seen.is_draft and bool(self.skipped)
 
     @property
@@ -148,11 +154,11 @@ class CiVerdict:
 
     @property
     def is_without_ci(self) -> bool:
-        """Whether the local check decides, since CI has had its time to start."""
+        """Whether CI has run no check within its time to start, so that the local check decides instead."""
         return self._silence_ends_at > 0 and self.is_accepted
 
     def remarks(self) -> Iterator[str]:
-        """Yield what the verdict leaves out, for the person who merges."""
+        """Yield notes on what the verdict ignores, such as optional failures, for the person who merges."""
         if self.is_without_ci:
             yield WITHOUT_CI
         if self.optional_failures:
@@ -257,7 +263,10 @@ def required_names(seen: PullObservation, ci: CiSpec | None) -> Sequence[str]:
 
 
 def request_for(name: str, commit: str) -> OpenRequest:
-    """Return the feedback that a failed check gives. Its key is the same for all runs on one commit."""
+    """Return the request to an agent to fix the CI check `name`, which has failed on `commit`.
+
+    Its key is the same for all runs of that check on that commit.
+    """
     return OpenRequest(
         key=f"{CHECK_KEY}{commit[:12]}-{sha256(name.encode())[:12]}", title=f"failed check {name}"
     )
@@ -270,7 +279,10 @@ def remember(
     now: int,
     inherited: Sequence[SeenCheck],
 ) -> PullMemory:
-    """Return the memory after one more observation. `inherited`: the base's runs at the fork point."""
+    """Return a pull request's memory with the CI facts of the latest poll, such as when its checks changed.
+
+    `before` is the previous poll. `inherited` are the base's checks at the commit where the branch forked.
+    """
     if seen.head != memory.head:
         memory = replace(memory, head=seen.head, head_at=now, checks_at=now)
         memory = replace(memory, repeated=(), unrepeatable=(), red_on_base=(), skipped_on_draft=())

@@ -1,4 +1,4 @@
-"""Derives a pull request's entry in the queue from what was seen of it, and gives it its permit."""
+"""Derives each pull request's entry in the merge queue, and from all entries what it may do now."""
 
 import dataclasses
 import zlib
@@ -23,7 +23,7 @@ UNKNOWN_MS = 300_000
 
 
 def assign_permit(situation: PullSituation, paths: Collection[str], fits: Collection[str]) -> PullSituation:
-    """Return the situation with its permit, and with its entry in the memory.
+    """Return the situation with the pull request's entry in the merge queue, and its `QueuePermit`.
 
     Args:
         situation: what was seen, with the entries of the other pull requests.
@@ -46,7 +46,10 @@ def assign_permit(situation: PullSituation, paths: Collection[str], fits: Collec
 
 
 def find_trial(situation: PullSituation) -> str | None:
-    """Return the head of its blocker, if a clean merge with that would let it join the chain."""
+    """Return the head of the pull request that this one waits for, if git should try to merge the two.
+
+    If they merge cleanly, this one can be tested behind the other, instead of waiting for its merge.
+    """
     entry = situation.memory.entry
     blocker = situation.permit.blocker
     if entry is None or blocker is None or entry.need is QueueNeed.UPDATE:
@@ -56,7 +59,10 @@ def find_trial(situation: PullSituation) -> str | None:
 
 
 def settle_entry(situation: PullSituation, step: PullStep) -> PullEntry | None:
-    """Return the entry to record after the last step of a visit. A stuck pull request holds no permit."""
+    """Return the queue entry to store once the fleet has nothing more to do for a pull request in this poll.
+
+    A pull request that is stuck, for example because it needs a person, loses its precedence for updates.
+    """
     entry = situation.memory.entry
     if entry is None:
         return None
@@ -70,7 +76,10 @@ def settle_entry(situation: PullSituation, step: PullStep) -> PullEntry | None:
 
 
 def read_entry(record: PullRecord, now: int) -> PullEntry | None:
-    """Return the entry as the others see it, without the need if something has outdated that."""
+    """Return a pull request's stored entry in the merge queue, as the other pull requests see it.
+
+    Its need is cleared if it has had another job since, or if the forge has been unreadable for a while.
+    """
     report = record.last_report
     entry = report.memory.entry
     if entry is None:
@@ -83,7 +92,7 @@ def read_entry(record: PullRecord, now: int) -> PullEntry | None:
 
 
 def list_others(record: PullRecord, records: Iterable[PullRecord], now: int) -> tuple[PullEntry, ...]:
-    """Return the entries of the other pull requests with the same base."""
+    """Return the merge queue's entries of the other pull requests with the same repository and base."""
     neighbours = (other for other in records if other.forge_repository == record.forge_repository)
     entries = filter(None, (read_entry(other, now) for other in neighbours))
     link = record.link
@@ -91,7 +100,10 @@ def list_others(record: PullRecord, records: Iterable[PullRecord], now: int) -> 
 
 
 def plan_queues(records: Iterable[PullRecord], now: int) -> dict[str, QueuePermit]:
-    """Return the permits in all queues by the last reports, for each workspace that is in one."""
+    """Return what each pull request in any merge queue may do now, by its workspace.
+
+    The permits are computed from the last stored reports.
+    """
     queues: dict[tuple[str, str], dict[str, PullEntry]] = {}
     for record in records:
         if entry := read_entry(record, now):

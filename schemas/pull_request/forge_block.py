@@ -32,7 +32,10 @@ def find_block_start(situation: PullSituation) -> int:
 
 
 def show_block(situation: PullSituation, step: PullStep) -> PullStep:
-    """Return the step to report for a pull request that the queue is not about to merge."""
+    """Return `step`, changed to report that one of the forge's own rules blocks the merge, if one does.
+
+    Call it only for a pull request that the merge queue is not about to merge.
+    """
     seen = situation.seen
     since = find_block_start(situation)
     if not since or step.stage not in (PullStage.REVIEW, PullStage.MERGE):

@@ -1,7 +1,17 @@
-"""Decides what a pull request waits for, and what the fleet does about it. `TRANSITIONS` is its whole life.
+"""Decides what a pull request waits for, which is its *stage*, and what the fleet does about it.
 
-The next stage depends on the record and on the latest observation, and not on the previous stage. So a fleet
-that has missed any number of changes catches up with one look.
+After each poll of the forge, `next_step` tries the rules in `TRANSITIONS` in their order. Suppose that a job
+with `--ci` has opened a pull request as a draft:
+
+1. The CI check `test` is running. `_has_no_verdict` gives the stage `ci`, without an action.
+2. `test` fails. `_may_be_flaky` asks the forge to run it again, which is cheaper than an agent.
+3. `test` fails again. `_has_feedback` starts a job that fixes it, and the stage is `fix` while that job runs.
+   Once the job has pushed, `_reply_is_due` posts the reply.
+4. `test` passes on the new head. `_is_draft` marks the pull request as ready, and the stage is `review`.
+5. A reviewer approves. `_waits_for_people` gives the stage `merge`, and `merging` goes on from there.
+
+The stage depends on the pull request's record and on the latest poll, and not on the previous stage. So a
+fleet that has missed any number of changes catches up with one poll.
 """
 
 from collections.abc import Callable, Iterable
@@ -55,13 +65,14 @@ RETITLE_MS = 300_000
 """The time that CI gets to begin another run after a fix has changed only the title."""
 MAX_FALSE_STARTS = 6
 MAX_PLAIN_MERGES = 30
-"""They cost no round, but a base that moves faster than CI would cause them without end."""
+"""Merges of the base without an agent cost no round, but a base that outruns CI would cause endless ones."""
 _NAMED = 5
 
 
 def next_step(situation: PullSituation) -> PullStep:
-    """Return the stage of the first transition that applies, with the first action of any.
+    """Return the stage of a pull request, and the fleet's next action for it.
 
+    Of the rules in `TRANSITIONS` that apply, the first one with an action decides, or else the first of all.
     So a conflict that needs a person does not keep a comment from being answered.
     """
     if situation.seen.state is not PullRequestState.OPEN:
@@ -80,7 +91,10 @@ def next_step(situation: PullSituation) -> PullStep:
 
 
 def remember_weakening(memory: PullMemory, record: PullRecord, seen: PullObservation) -> PullMemory:
-    """Note what a person still had to do after a fix has weakened tests. Only that shows a later review."""
+    """After a fix has weakened tests, record whether the pull request is a draft, or lacks an approval.
+
+    If it is ready or approved later, that shows that a person has reviewed it after the fix.
+    """
     job = record.weakening_fix
     if job is None or record.running:  # neither is read while a job runs
         return memory
@@ -92,7 +106,10 @@ def remember_weakening(memory: PullMemory, record: PullRecord, seen: PullObserva
 
 
 def remember_draft(memory: PullMemory, record: PullRecord, seen: PullObservation) -> PullMemory:
-    """Note who has made the pull request a draft again. Only a person or an unfinished job does that."""
+    """Record whether a person has turned a pull request back into a draft, which the fleet must not undo.
+
+    The only other cause of that is a job that has pushed unfinished work.
+    """
     if record.running or seen.state is not PullRequestState.OPEN:  # `is_draft` is not read then
         return memory
     if not seen.is_draft:
@@ -199,7 +216,7 @@ def _merge_base_if_permitted(situation: PullSituation) -> PullStep | None:
 
 
 def plan_base_merge(situation: PullSituation) -> PullStep:
-    """Return the step that starts an update, or else one with the reason why the fleet starts none."""
+    """Return the step that starts a job to merge the base into a pull request, or why none starts."""
     seen = situation.seen
     upkeep = situation.lasting_upkeep
     base = situation.record.link.settings.base
@@ -480,7 +497,10 @@ def _updates_of(situation: PullSituation, upkeep: Upkeep, head: str) -> list[Pul
 
 
 def advise_fix(record: PullRecord, arguments: str = "") -> AdvisedCommand:
-    """Return `pr fix` with a job's id. In a comment, the URL would get an invisible character."""
+    """Return the command `convoy pr fix JOB` for a pull request, to be shown as advice.
+
+    It names a job instead of the URL, since a URL would get an invisible character in a comment.
+    """
     return AdvisedCommand("pr fix", _short(record.jobs[0]), arguments)
 
 

@@ -33,9 +33,10 @@ def awaits_queue(record: PullRecord, now: int) -> bool:
 
 
 def measure_time_in_chain(record: PullRecord, now: int) -> int:
-    """Return the milliseconds for which a pull request has been in the queue's chain; else 0.
+    """Return for how many milliseconds a pull request has been in the merge queue's chain; 0 if it is not.
 
-    A queued one outside the chain may wait behind a related one that needs another approval.
+    The chain holds the pull requests that are being tested for their merge. A queued pull request outside it
+    may be waiting behind a related one that needs another approval.
     """
     report = record.report
     entry = report.memory.entry
@@ -58,7 +59,7 @@ def is_in_forge_queue(report: PullReport) -> bool:
 
 
 def why_give_up(record: PullRecord, acceptance: PullAcceptance, audience: Audience) -> str:
-    """Return why `convoy pr merge` stops waiting for an unmerged pull request; empty if it goes on."""
+    """Return why `convoy pr merge` stops waiting for a pull request's merge; empty if it keeps waiting."""
     report = record.report
     if report.stage is PullStage.CLOSED:
         return "it was closed"

@@ -1,6 +1,6 @@
 """Decides the last steps of a pull request: whom to ask for an acceptance, and when to merge.
 
-They follow those of `life`, so nothing is merged while a reply or a fix is due.
+These steps come after those of `life`, so nothing is merged while a reply or a fix is due.
 """
 
 import zlib
@@ -20,7 +20,10 @@ from codeconvoy.schemas.pull_request.steps import AskAgain, MergeHead, PostNotic
 
 
 def next_queue_step(situation: PullSituation) -> PullStep:
-    """Return the next step of a pull request that has been given its permit."""
+    """Return a pull request's next step: an action of `life`, or else of the merge queue, such as a merge.
+
+    `entries.assign_permit` must have given the situation its permit.
+    """
     step = next_step(situation)
     if step.action or step.stage.has_ended or situation.record.running:
         return step
@@ -32,7 +35,10 @@ def next_queue_step(situation: PullSituation) -> PullStep:
 
 
 def is_mergeable(situation: PullSituation) -> bool:
-    """Return whether it is first in the chain and has passed, or may be given to the forge's queue."""
+    """Return whether a pull request is next in the merge queue, and has passed its retest on the base.
+
+    If the forge has a merge queue of its own, return whether the pull request may be added to that now.
+    """
     if not situation.permit.is_in_chain:
         return False
     if queue := situation.seen.forge_queue:
@@ -41,7 +47,7 @@ def is_mergeable(situation: PullSituation) -> bool:
 
 
 def is_queued(situation: PullSituation) -> bool:
-    """Return whether the queue takes it towards its merge without anybody's help."""
+    """Return whether a pull request is accepted, and the merge queue can merge it without a person's help."""
     entry = situation.memory.entry
     has_need = entry is not None and entry.need is not QueueNeed.NOTHING
     return has_need and situation.is_merged_by_queue and situation.may_be_merged

@@ -24,7 +24,7 @@ class PullActor(StrEnum):
 
 
 def decide_next_actor(record: PullRecord) -> PullActor | None:
-    """Return None if the pull request has ended, or its state is unknown."""
+    """Return who has to act next on a pull request; None if it has ended, or its state is unknown."""
     report = record.report
     if report.is_queued:
         return PullActor.FLEET

@@ -12,7 +12,7 @@ GLANCES_PER_LOOK = 10
 QUIET_MS = 600_000
 """A pull request is quiet if it has not changed for this long."""
 GREEN_QUIET_MS = 300_000
-"""A green one is quiet sooner, since only people will change it."""
+"""A green pull request is quiet sooner, since only people will change it."""
 MIN_SECONDS = 3.0
 """The shortest interval, for each pull request of the host that is not quiet. A forge may need more."""
 MAX_SECONDS = 60.0
@@ -27,7 +27,10 @@ def is_quiet(record: PullRecord, now: int) -> bool:
 
 
 def may_glance(record: PullRecord, now: int) -> bool:
-    """Return whether only people will change the pull request, which a glance shows."""
+    """Return whether a cheap poll is enough, which reads only the pull request and the tip of its base.
+
+    It is enough if the pull request has not changed for a while, and only waits for people.
+    """
     entry = record.last_report.memory.entry
     if entry and entry.joined_at:  # a forge's queue may remove it without a sign
         return False
@@ -37,7 +40,10 @@ def may_glance(record: PullRecord, now: int) -> bool:
 
 
 def holds_up_others(record: PullRecord) -> bool:
-    """Return whether it is at the front of the chain, or is accepted and waits with an update."""
+    """Return whether other pull requests in the merge queue may be waiting for this one.
+
+    That is so if it is the next to be merged, or if it is accepted and has got an update from its base.
+    """
     report = record.last_report
     entry = report.memory.entry
     if entry is None or not entry.accepted_at:
@@ -46,16 +52,20 @@ def holds_up_others(record: PullRecord) -> bool:
 
 
 def is_far_back(record: PullRecord, permit: QueuePermit) -> bool:
-    """Return whether it only waits far back in the queue. Its permit will bring a look by itself.
+    """Return whether a pull request only waits far back in the merge queue, and so needs few polls.
 
-    Each merge changes its place, so it would never become quiet.
+    It is polled anyway when the queue permits it to act. Each merge changes its place, so `is_quiet` would
+    never hold for it.
     """
     is_waiting = record.is_reported and record.last_report.is_queued and not permit.is_active
     return is_waiting and permit.place > _NEAR_PLACES and not _own_interval(record)
 
 
 def depends_on_base(record: PullRecord, permit: QueuePermit) -> bool:
-    """Return whether a moved base outdates its test, its green status, or its wait for a repair."""
+    """Return whether a new commit on the base matters to a pull request.
+
+    It does if the commit outdates a running retest or a green status, or may repair a base that is red.
+    """
     if permit.is_active or holds_up_others(record):
         return True
     outcome = record.retest.outcome if record.retest else None

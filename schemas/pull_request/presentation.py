@@ -11,12 +11,15 @@ _FIELDS = ("title", "body", "labels", "reviewers")
 
 
 def with_presentation(settings: PullRequestSpec, wanted: PullRequestSpec) -> PullRequestSpec:
-    """Return the settings with the values that `wanted` names. The others stay."""
+    """Return `settings` with the title, body, labels and reviewers of `wanted`, as far as those are set."""
     return replace(settings, **{name: value for name in _FIELDS if (value := getattr(wanted, name))})
 
 
 def without_published(wanted: PullRequestSpec, job: JobState) -> PullRequestSpec:
-    """Leave out the values that a job has published already. They may have been replaced since."""
+    """Return `wanted` without the title, body, labels or reviewers that `job` has published already.
+
+    They may have been replaced on the forge since.
+    """
     link = job.published.pull_request if job.published else None
     if link is None or link.problem or not link.number or job.spec is None or job.spec.pull_request is None:
         return wanted
@@ -25,7 +28,10 @@ def without_published(wanted: PullRequestSpec, job: JobState) -> PullRequestSpec
 
 
 def without_inherited(wanted: PullRequestSpec, job: JobState, earlier: Sequence[JobState]) -> PullRequestSpec:
-    """Leave out the values that a follow-up or a retry has only copied from the job that it continues."""
+    """Return `wanted` without the title, body, labels or reviewers that `job` has only inherited.
+
+    A follow-up or a retry copies them from the job that it continues, which is among the `earlier` jobs.
+    """
     assert job.spec is not None, "a job that publishes has a spec"
     retry = job.spec.retry
     continued = {task.continues[0] for task in retry.tasks if task.continues}

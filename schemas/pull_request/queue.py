@@ -1,21 +1,24 @@
-"""Orders the pull requests of one base, and decides which are tested, updated or merged now.
+"""The merge queue: orders the pull requests of one base, and decides which are tested, updated or merged.
 
-If each reacted to the base by itself, N merges would cost about N² runs. So they form a queue, in which each
-gets a *permit* for what it may do now. The queue has no store: `plan_permits` derives it from one entry in
-each record. Two are *related* if they change the same file.
+If each pull request reacted to every new commit of the base, N merges would cost about N² runs of the check.
+So each one gets a *permit* for what it may do now. The queue is not stored: `plan_permits` derives it from
+one entry in each pull request's record. Two pull requests are *related* if they change the same file. An
+*update* merges the base into a pull request.
 
-1. Accepted ones come first, by their first acceptance, and then the others, by age.
-2. Those that are accepted and green join the *chain*, up to four. Each is tested on the base with all that
-   are ahead of it, side by side. Only the first is merged, and the others' verdicts then still hold.
-   A newcomer joins at the end, whatever its place, so it voids no running test.
-3. One that conflicts or fails with those ahead of it waits outside the chain. It does not adapt to them,
-   since they may still be rejected.
-4. An update is pushed only if no related one is in the chain, or waits with an update of its own: that merge
-   would outdate it again. For the same reason, none joins the chain that conflicts with such an update.
-5. An updated one gives up that right after a day, or to a later `/convoy merge` while it waits for people.
-   If nobody has accepted it, it also gives it up to any accepted one.
-6. Of those that people merge, the first three are each tested on the base alone.
-7. With `--merge`, a conflict is also resolved before the review, but only while no accepted one is under way.
+1. Accepted pull requests come first, by the time of their first acceptance. The others follow, by age.
+2. Up to four pull requests that are accepted and green form the *chain*. Each is tested on the base together
+   with all that are ahead of it, and these tests run side by side. Only the first is merged, and the verdicts
+   of the others then still hold. A newcomer joins at the end, whatever its place, so it voids no running
+   test.
+3. A pull request that conflicts or fails with those ahead of it waits outside the chain. It is not adapted to
+   them, since they may still be rejected.
+4. An update is pushed only if no related pull request is in the chain, or waits with an update of its own:
+   the merge of that one would outdate the update again. For the same reason, a pull request does not join the
+   chain if it conflicts with one that waits with an update.
+5. An updated pull request loses that precedence after a day. While it waits for people, it also yields to a
+   later `/convoy merge`. If nobody has accepted it, it yields to any accepted pull request.
+6. Of the pull requests that people merge themselves, the first three are each tested on the base alone.
+7. With `--merge`, a conflict is also resolved before the review, but only while the chain is empty.
 
 For example, #1, #2 and #3 are approved, and #1 and #2 each add a line to the changelog. #1 and #3 form the
 chain. After the merge of #1, #2 conflicts with the base, and gets its update. Meanwhile #3 is merged.
@@ -27,11 +30,14 @@ from dataclasses import dataclass, replace
 from codeconvoy.schemas.parts.queue_records import PullEntry, QueuedHead, QueueNeed
 
 CHAIN_LENGTH = 4
-"""A failure of the first one, or a person's own merge, voids at most this many runs."""
+"""The most pull requests in the chain. A failure of the first, or a manual merge, voids all their runs."""
 TESTED_ALONE = 3
 UNACCEPTED_UPDATES = 3
 HOLD_MS = 86_400_000
-"""With less, the right to an update would pass from one to the next all night, and dismiss each approval."""
+"""An updated pull request goes first for this long.
+
+With less, related ones would be updated in turn all night, and each update would dismiss an approval.
+"""
 CONFLICT_MS = 60_000
 """An update before the review waits this long, so that the polls find the conflicts of older ones first."""
 PLACES_SHOWN = 10
@@ -58,7 +64,7 @@ class QueuePermit:
 
 
 def plan_permits(entries: Iterable[PullEntry], now: int) -> dict[int, QueuePermit]:
-    """Return the permit of each pull request of one base, by its number."""
+    """Return what each pull request in the merge queue of one base may do now, by its number."""
     ordered = sorted(entries, key=_rank)
     plan = _QueuePlan(ordered, now)
     members = sorted(filter(_is_member, ordered), key=lambda entry: entry.joined_at)
@@ -73,12 +79,12 @@ def plan_permits(entries: Iterable[PullEntry], now: int) -> dict[int, QueuePermi
 
 
 def are_related(entry: PullEntry, other: PullEntry) -> bool:
-    """Return whether the merge of one may outdate the other."""
+    """Return whether merging one of two pull requests may outdate the other, as if both change one file."""
     return entry.is_related_to_all or other.is_related_to_all or not set(entry.files).isdisjoint(other.files)
 
 
 class _QueuePlan:
-    """Hands out the permits one after the other, and remembers which are taken."""
+    """Gives the pull requests of one base their permits in order, and tracks which are tested or updated."""
 
     def __init__(self, ordered: Sequence[PullEntry], now: int) -> None:
         self.chain: list[PullEntry] = []

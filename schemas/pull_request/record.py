@@ -36,7 +36,10 @@ _STOPPED = (JobStatus.CANCELLED, JobStatus.BUDGET_EXHAUSTED, JobStatus.TIMED_OUT
 
 
 class PullJob(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The part of a job that its pull request needs. The index holds it, also after the job is archived."""
+    """A summary of one job, with the fields that the decisions about its pull request need.
+
+    The index of jobs stores this summary, also after the job is archived.
+    """
 
     job_id: str
     workspace: str
@@ -100,7 +103,7 @@ class PullJob(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def pull_job_of(job: JobState) -> PullJob | None:
-    """Return a job's part in the pull request of its workspace; None if it has none."""
+    """Return the summary of a job for its pull request's record; None if the job has no pull request."""
     spec = job.spec
     link = job.pull.link or job.membership.pull_request
     if spec is None or not (spec.pull_request or link):
@@ -177,7 +180,7 @@ def _upkeep_of(job: JobState, spec: JobSpec) -> Upkeep | None:
 
 @dataclass(frozen=True, slots=True)
 class PullDialogue:
-    """The facts of the log on which the meaning of a comment depends."""
+    """The facts from a pull request's jobs that are needed to interpret people's comments on it."""
 
     old_comments: Mapping[str, int] | None
     has_failed: bool = False
@@ -201,13 +204,13 @@ class PullRecord:
 
     @cached_property
     def link(self) -> PullRequestLink:
-        """What was pushed last. Its number is 0 while there is no pull request."""
+        """The latest pushed commit, with the pull request's settings and number; 0 while there is none."""
         by_time = sorted(self.jobs, key=lambda job: max(job.ended_at, job.notes.linked_at))
         return next((job.link for job in reversed(by_time) if job.link), PullRequestLink())
 
     @property
     def labelled_by(self) -> str:
-        """The user who has labelled its issue; empty if it is not for such a ticket."""
+        """The user who has labelled the issue that this pull request resolves; empty if there is none."""
         return next((job.labelled_by for job in self.jobs if job.labelled_by), "")
 
     @property
@@ -229,7 +232,10 @@ class PullRecord:
 
     @property
     def is_unfinished(self) -> bool:
-        """Whether work is left. If a fix of checks has failed and pushed nothing, CI decides that."""
+        """Whether the pull request lacks work that was asked for, because a job has not finished it.
+
+        A failed fix of CI checks that has pushed nothing does not count: CI's verdict decides then.
+        """
         if self._has_failed_comment:  # a later merge or fix of checks succeeds without that work
             return True
         before = PullRecord(
@@ -251,7 +257,7 @@ class PullRecord:
 
     @property
     def to_retry(self) -> PullJob:
-        """The latest job that has neither succeeded nor been retried, or else the last one."""
+        """The job to retry: the latest that has neither succeeded nor been retried, or else the last one."""
         retried = {job.retry_of for job in self.jobs}
         jobs = (job for job in reversed(self.jobs) if job.has_begun and job.job_id not in retried)
         return next((job for job in jobs if job.status is not JobStatus.SUCCEEDED), self.jobs[-1])
@@ -264,7 +270,10 @@ class PullRecord:
 
     @property
     def unfinished_merge(self) -> PullJob | None:
-        """A merge of the base that has pushed without succeeding. Any later success has carried the rest."""
+        """The job that merged the base and pushed without succeeding, so that goals may be missing.
+
+        None if a later job has succeeded, since that job has carried the missing goals.
+        """
         unfinished = None
         pushed = ""
         for job in self.jobs:
@@ -289,7 +298,7 @@ class PullRecord:
 
     @cached_property
     def revision(self) -> str:
-        """Changes with each job, push and request. A report on an earlier revision is outdated."""
+        """A hash that changes with each job, push and request. A report on an older one is outdated."""
         parts = [
             (job.job_id, job.status.ended, job.notes.linked_at, job.notes.upkeeps, job.notes.ended_upkeeps)
             for job in self.jobs
@@ -309,7 +318,7 @@ class PullRecord:
 
     @property
     def report(self) -> PullReport:
-        """The report that screens show. A new job or push voids the verdict."""
+        """The report that screens show: the last one, or a placeholder if a job or a push has outdated it."""
         last = self.last_report
         if self.is_reported or last.stage is PullStage.MERGED:
             return last
@@ -325,7 +334,10 @@ class PullRecord:
 
     @cached_property
     def open_upkeeps(self) -> Sequence[Upkeep]:
-        """The requests that have not ended, the oldest first. Cancelling one of its jobs ends a request."""
+        """The open requests that the fleet look after the pull request, the oldest first.
+
+        A request also ends if a user cancels one of the jobs that were started for it.
+        """
         ended = set(self.last_report.memory.served)
         ended.update(one for job in self.jobs for one in job.notes.ended_upkeeps)
         ended.update(
@@ -335,12 +347,12 @@ class PullRecord:
 
     @property
     def upkeep(self) -> Upkeep | None:
-        """The request whose limits apply: the latest open one."""
+        """The latest open request that the fleet look after the pull request. Its limits apply."""
         return self.open_upkeeps[-1] if self.open_upkeeps else None
 
     @cached_property
     def ci(self) -> CiSpec | None:
-        """The settings of CI as the last check; None if nobody has asked for that."""
+        """The settings of `--ci`, such as the required checks; None if nobody has asked to wait for CI."""
         ci = next((upkeep.ci for upkeep in reversed(self._asked) if upkeep.ci), self.link.settings.ci)
         if ci is None:
             return None
@@ -360,17 +372,21 @@ class PullRecord:
 
     @property
     def is_stopped(self) -> bool:
-        """Whether a user has ended the fleet's work on it, and nobody has asked for more."""
+        """Whether a user has ended the fleet's work on the pull request, and nobody has asked for more."""
         return self._is_cancelled and self.upkeep is None
 
     @property
     def retest(self) -> Retest | None:
-        """The latest retest. All are on the log of the first job."""
+        """The latest local check of the pull request merged with its base. The first job stores it."""
         return self.jobs[0].notes.retest
 
     @property
     def follows_base(self) -> bool:
-        """Whether it is in the queue of its base. A pending status outlasts the upkeep."""
+        """Whether the pull request is in the merge queue of its base, and so is retested if that moves.
+
+        It is during a lasting upkeep, if the forge requires the retest, and while the retest's status is
+        pending, even after the upkeep has ended.
+        """
         report = self.last_report
         if report.seen and report.seen.requires_retest:
             return True
@@ -380,11 +396,11 @@ class PullRecord:
 
     @cached_property
     def merges(self) -> bool:
-        """Whether its submitter wants the fleet to merge it. That ends with the upkeep."""
+        """Whether the pull request has `--merge`, and the fleet still looks after it."""
         return self.ci is not None and self.ci.merge and any(one.is_lasting for one in self.open_upkeeps)
 
     def open_wish(self, now: int) -> MergeWish | None:
-        """Return the `convoy pr merge` that is waiting. All are on the log of the first job."""
+        """Return the `convoy pr merge` that waits for the pull request, if any. The first job stores it."""
         wish = self.jobs[0].notes.merge_wish
         return wish if wish and now < wish.until and wish.base == self.link.settings.base else None
 
@@ -399,7 +415,7 @@ class PullRecord:
 
     @cached_property
     def plain_merges(self) -> frozenset[str]:
-        """The commits that updates have pushed without any edit of an agent since the push before."""
+        """The pushed commits that only merge the base, without any agent's edit since the push before."""
         plain = set()
         pushed = ""
         has_edits = False
@@ -435,7 +451,7 @@ class PullRecord:
         return job.link is not None and job.link.title != earlier.title
 
     def jobs_of(self, upkeep: Upkeep) -> list[PullJob]:
-        """Return the jobs that the fleet has started for a request."""
+        """Return the jobs that the fleet has started for an upkeep of the pull request."""
         return [job for job in self.jobs if job.serves == upkeep.id]
 
     def rounds_of(self, upkeep: Upkeep) -> int:
@@ -445,7 +461,7 @@ class PullRecord:
         return sum(job.usd for job in self.jobs if upkeep.id in (job.serves, job.job_id))
 
     def used_by(self, upkeep: Upkeep) -> Budget:
-        """Return how much of the caps on tokens and seconds the jobs of a request have used."""
+        """Return the tokens and the seconds that the jobs of an upkeep have used, up to the budget's caps."""
         caps = self.jobs[-1].budget
         used = sum((job.used for job in self.jobs if upkeep.id in (job.serves, job.job_id)), Amounts())
         return Budget(
@@ -453,7 +469,7 @@ class PullRecord:
         )
 
     def with_rest(self, upkeep: Upkeep, spec: JobSpec) -> JobSpec:
-        """Return a further job of a request, with the tokens and seconds that the others have left."""
+        """Return `spec` as the next job of an upkeep, with the tokens and seconds that are left for it."""
         replace = msgspec.structs.replace
         caps = self.jobs[-1].budget
         used = self.used_by(upkeep)
@@ -461,7 +477,10 @@ class PullRecord:
         return replace(spec, budget=rest, retry=replace(spec.retry, upkeep=upkeep.id, deducted=used))
 
     def has_run_out(self, upkeep: Upkeep) -> bool:
-        """Return whether a budget is used up. A job that runs out leaves a rest, which pays for no other."""
+        """Return whether an upkeep has used up its dollars, tokens or seconds.
+
+        That also holds once one of its jobs has stopped at the budget: the rest would pay for no other job.
+        """
         if any(job.status is JobStatus.BUDGET_EXHAUSTED for job in self.jobs_of(upkeep)):
             return True
         caps = self.jobs[-1].budget
@@ -472,7 +491,7 @@ class PullRecord:
 
     @cached_property
     def attempts(self) -> Mapping[str, PullJob]:
-        """The job that has worked on some feedback, or its last retry, by the feedback's key."""
+        """For each comment or failed check, by its key: the job that has worked on it, or its last retry."""
         attempts: dict[str, PullJob] = {}
         for job in self.jobs:
             for sent in job.feedback if job.has_begun else ():
@@ -483,20 +502,20 @@ class PullRecord:
 
     @property
     def handled(self) -> list[str]:
-        """The keys of the feedback that an agent has finished with."""
+        """The keys of the comments and failed checks whose job has ended without being stopped."""
         return [key for key, job in self.attempts.items() if job.status.ended and not job.is_stopped]
 
     @cached_property
     def tried_without_log(self) -> Mapping[str, SentFeedback]:
-        """The failed checks on which an agent has had its turn without a log in this upkeep, by title."""
+        """The failed checks that an agent has tried to fix without their log in this upkeep, by title."""
         jobs = self.jobs_of(self.upkeep) if self.upkeep else self.jobs
         without_log = (sent for job in jobs for sent in job.feedback if sent.missing_log)
         return {sent.title: sent for sent in without_log if sent.key in self.handled}
 
     def receivers_of(self, report: PullReport) -> list[PullJob]:
-        """Return the jobs whose logs get a report: the first, and those whose submitters listen.
+        """Return the jobs to whose logs a report is written: the first, and those submitted with `--ci`.
 
-        All get the last report, since each of them keeps the polls going.
+        The report on a merged or closed pull request goes to all jobs, since each one keeps the polls going.
         """
         first, *later = self.jobs
         return [first, *(job for job in later if job.own_upkeep or report.stage.has_ended)]

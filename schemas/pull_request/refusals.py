@@ -1,11 +1,12 @@
-"""Leads from a forge's refusal of a merge to its remedy, and decides when the merge is tried again.
+"""Decides what to do if a forge refuses to merge a pull request, and when to try the merge again.
 
 A forge shows most refusals beforehand, so each poll reads whether one still applies. For example, an open
-thread blocks #7. After 45 seconds it leaves the chain, and its reviewer is asked to resolve the thread. The
-first poll after that forgets the refusal, so #7 joins the chain again.
+review thread blocks #7. After 45 seconds, #7 leaves the merge queue's chain, and its reviewer is asked to
+resolve the thread. The first poll after the thread is resolved clears the refusal, and #7 joins the chain
+again.
 
-Other refusals come only in reply to the merge. They apply until the head, the checks or the reviews change,
-or a person asks for another try.
+Other refusals come only in reply to the request to merge. They apply until the head, the checks or the
+reviews change, or until a person asks for another try.
 """
 
 import zlib
@@ -26,7 +27,7 @@ _LATE_RETRY_MS = 300_000
 
 
 class RemedyStep(Enum):
-    """What the fleet does about a refusal."""
+    """What the fleet does if a forge refuses to merge a pull request."""
 
     REPEAT = auto()
     REPEAT_ONCE = auto()
@@ -37,7 +38,7 @@ class RemedyStep(Enum):
 
 
 class MergeRemedy(NamedTuple):
-    """The fleet's own step, and what a person can do if that is not enough."""
+    """What the fleet does if a forge refuses a merge, and the advice to a person if that is not enough."""
 
     step: RemedyStep
     advice: str
@@ -56,7 +57,10 @@ REMEDIES: Mapping[RefusalKind, MergeRemedy] = {
 
 
 class MergeRefusal(BadInput):
-    """A forge does not merge a pull request. If it `is_reply`, only the request to merge has shown that."""
+    """A forge refuses to merge a pull request.
+
+    If `is_reply`, the forge has shown that only in its reply to the request to merge, and not in a poll.
+    """
 
     def __init__(self, kind: RefusalKind, reason: str, *, is_reply: bool = False) -> None:
         super().__init__("pull_request", reason, REMEDIES[kind].advice)
@@ -82,7 +86,10 @@ def note_attempt(
 def review_attempt(
     attempt: MergeAttempt, shown: MergeRefusal | None, seen: PullObservation, method: str
 ) -> MergeAttempt | None:
-    """Return a refused attempt after a poll that has `shown` an obstacle; None if it is worth another."""
+    """Return a refused try to merge, updated by the latest poll; None if the merge may be tried again.
+
+    `shown` is the obstacle to the merge that this poll has found, if any.
+    """
     if attempt.circumstances != _digest(seen, method):
         return None
     if shown is None:
@@ -97,7 +104,7 @@ def review_attempt(
 
 
 def is_repeat_due(attempt: MergeAttempt, now: int) -> bool:
-    """Return whether to send the same request again, although nothing is seen to have changed."""
+    """Return whether it is time to repeat a refused request to merge, although no poll has shown a change."""
     if not attempt.is_reply:
         return False
     lag_end = attempt.first_at + REFUSAL_MS

@@ -20,7 +20,7 @@ MERGE_PRIORITY = 0
 APPROVED_PRIORITY = -1
 UNAPPROVED_PRIORITY = -2
 STATUS_CHARS = 140
-"""GitHub's limit."""
+"""GitHub's limit on the text of a commit status."""
 _VERDICTS = {
     RetestOutcome.PENDING: (CiOutcome.RUNNING, "waiting for the local check on {base}"),
     RetestOutcome.PASSED: (CiOutcome.SUCCEEDED, "it passes the local check on {base}"),
@@ -34,7 +34,10 @@ _VERDICTS = {
 
 
 def names_status(required: str) -> bool:
-    """Return whether a required check is the retest's status. A pattern such as `*` is meant for CI."""
+    """Return whether the name or pattern of a required check means `convoy/base`, the retest's status.
+
+    A general pattern such as `*` does not, since it is meant for CI.
+    """
     return required.startswith("convoy") and fnmatchcase(STATUS_NAME, required)
 
 
@@ -49,7 +52,10 @@ def allows_merge(retest: Retest) -> bool:
 
 
 def reuse_run(last: Retest | None, wanted: Retest) -> Retest | None:
-    """Return `wanted` with the run of the last retest, if other commits gave the same tree and checks."""
+    """Return the retest `wanted` with the run and the verdict of `last`; None if it needs its own run.
+
+    The run is reused if different commits give the same merged tree and the same checks, as after a squash.
+    """
     if last is None or last.subject != wanted.subject:
         return None
     if last.is_for(wanted.head, wanted.base, wanted.ahead):  # it is repeated on purpose

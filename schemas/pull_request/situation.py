@@ -29,7 +29,7 @@ _ALONE = QueuePermit(may_test=True, may_update=True)
 
 @dataclass(frozen=True)
 class PullSituation:
-    """All that a decision depends on."""
+    """The inputs of a decision on a pull request: its record, the latest poll, and the merge queue."""
 
     record: PullRecord
     seen: PullObservation
@@ -51,13 +51,13 @@ class PullSituation:
 
     @property
     def wish(self) -> MergeWish | None:
-        """The `convoy pr merge` that waits for this content."""
+        """The running `convoy pr merge`, if its user has accepted the pull request's present code."""
         wish = self.record.open_wish(self.now)
         return wish if wish and (self.record.running or select_valid([wish.acceptance], self.seen)) else None
 
     @property
     def merges(self) -> bool:
-        """Whether the fleet merges it, once it is accepted."""
+        """Whether the fleet merges the pull request once it is accepted: `--merge` is on and allowed."""
         return self.record.merges and self.allows_merge
 
     @property
@@ -70,14 +70,17 @@ class PullSituation:
 
     @property
     def may_be_merged(self) -> bool:
-        """Whether people have done their part. A comment that can't be read may have asked for more."""
+        """Whether a person has accepted the pull request, and the forge requires no further approval.
+
+        It is false if some comments can't be read, since one of them may ask for more work.
+        """
         if self.wish:  # that command asks the forge itself, with the user's token
             return self.is_accepted
         return self.is_accepted and not (self.seen.lacks_approvals or self.seen.skipped)
 
     @property
     def hold(self) -> str:
-        """The reason why people keep the queue from merging it, whoever has accepted it."""
+        """The reason, such as a label `WIP`, why even an accepted pull request is not merged; else empty."""
         if self.merges:
             return self.seen.hold or self.memory.issue_hold
         return self.seen.hold if self.wish else ""
@@ -88,7 +91,7 @@ class PullSituation:
 
     @property
     def follows_base_without_wish(self) -> bool:
-        """Whether it is in the queue even if no command waits for it."""
+        """Whether the pull request is in the merge queue even if no `convoy pr merge` waits for it."""
         return self.record.follows_base or self.seen.requires_retest
 
     @property
@@ -97,7 +100,10 @@ class PullSituation:
 
     @cached_property
     def retest(self) -> Retest | None:
-        """The retest of this head and base. With a permit, it is pending even before it is asked for."""
+        """The local check of the pull request's head merged with the tip of its base; None if there is none.
+
+        If the merge queue permits a test, this is a pending retest even before it is requested.
+        """
         if not self.base_tip or self.seen.forge_queue:
             return None
         head = self.seen.head
@@ -112,7 +118,7 @@ class PullSituation:
 
     @property
     def has_passed(self) -> bool:
-        """Whether its verdict allows a merge into the present base."""
+        """Whether the pull request has passed its retest on the present base, without other pull requests."""
         retest = self.retest
         if retest is None or retest.ahead or retest.base != self.base_tip:
             return False
@@ -120,7 +126,7 @@ class PullSituation:
 
     @property
     def unpassed_retest(self) -> Retest | None:
-        """The last retest of this head, on any base, if it has ended without allowing the merge."""
+        """The last retest of the present head, on any base, if its outcome does not allow the merge."""
         last = self.record.retest
         if last is None or last.head != self.seen.head or last.outcome is RetestOutcome.PENDING:
             return None
@@ -128,7 +134,7 @@ class PullSituation:
 
     @property
     def own_failure(self) -> Retest | None:
-        """A failed retest of this head in which no unmerged pull request took part."""
+        """The failed retest of the present head, unless another unmerged pull request took part in it."""
         last = self.unpassed_retest
         if last is None or last.outcome is not RetestOutcome.FAILED:
             return None
@@ -143,11 +149,14 @@ class PullSituation:
         return last is not None and last.outcome in (RetestOutcome.RED_BASE, RetestOutcome.NO_WORSE)
 
     def is_posted(self, key: str) -> bool:
-        """Return whether this visit has nothing more to do for a message."""
+        """Return whether the comment with this key was posted, is no longer due, or was just refused."""
         return key in (*self.seen.answered, *self.memory.replied, *self.memory.settled, *self.unsent)
 
     def may_repeat(self, ended: Retest) -> bool:
-        """Return whether a retest that has not passed is worth another run."""
+        """Return whether to repeat a retest that has not passed: a person has asked, or an hour is over.
+
+        A verdict on the present base is repeated only if a person asks.
+        """
         if self.memory.asked_at > ended.asked_at:
             return True
         if ended.base == self.base_tip and has_verdict(ended):
@@ -156,30 +165,36 @@ class PullSituation:
 
     @property
     def is_judged_by_ci(self) -> bool:
-        """Whether the fleet merges it without a local check, so that CI has to pass on the present base."""
+        """Whether the fleet merges the pull request without a local check.
+
+        CI then has to pass on a head that contains the present base.
+        """
         return self.merges and self._has_no_check and not self.seen.forge_queue
 
     @property
     def is_outdated(self) -> bool:
-        """Whether it needs the new commits of its base, although it neither conflicts nor fails."""
+        """Whether the base must be merged into the pull request, although it neither conflicts nor fails."""
         must_be_current = self.is_judged_by_ci or self.remedy_step is RemedyStep.UPDATE
         return self.seen.is_only_behind or (must_be_current and self.seen.is_behind)
 
     @property
     def remedy_step(self) -> RemedyStep | None:
-        """What the fleet does about the forge's refusal of the merge; None if there is none."""
+        """What the fleet does because the forge has refused the merge; None if it has not refused."""
         attempt = self.memory.merge_attempt
         return REMEDIES[attempt.kind].step if attempt and attempt.refusal else None
 
     @property
     def may_try_merge(self) -> bool:
-        """Whether to ask the forge now. Only a person enqueues a removed one again."""
+        """Whether the fleet may ask the forge for the merge now: it has not tried, or a repeat is due.
+
+        If the forge has removed the pull request from its own queue, only a person adds it again.
+        """
         attempt = self.memory.merge_attempt
         return attempt is None or is_repeat_due(attempt, self.now)
 
     @property
     def lasting_refusal(self) -> str:
-        """The reason why the forge does not merge it, once that is more than a lag."""
+        """The reason why the forge refuses the merge; empty while the forge may only be lagging behind."""
         attempt = self.memory.merge_attempt
         queue = self.seen.forge_queue
         if attempt is None or self.may_try_merge or (queue and queue.has_pull):
@@ -220,14 +235,18 @@ class PullSituation:
 
     @cached_property
     def red_on_base(self) -> set[str]:
-        """The failed checks that the base has failed too, and has not passed since."""
+        """The names of the failed checks that the base has failed too, and has not passed since."""
         outcomes = [(check.name, check.outcome is CiOutcome.SUCCEEDED) for check in self.seen.base_checks]
         passed = {name for name, _ in outcomes if (name, False) not in outcomes}
         return {check.name for check in self.verdict.failed if check.name in self.memory.red_on_base} - passed
 
     @cached_property
     def to_fix(self) -> list[SeenCheck]:
-        """The failed checks that are for the authors. A single `pr fix` takes all, and waits for nothing."""
+        """The failed CI checks that the pull request's agents should fix now.
+
+        A lasting upkeep waits until CI has ended, and leaves out the checks that also fail on the base. A
+        single `convoy pr fix` takes all failed checks at once.
+        """
         failed = self.verdict.failed
         if self.lasting_upkeep is None:
             return list(failed)
@@ -238,7 +257,7 @@ class PullSituation:
 
     @cached_property
     def requests(self) -> list[OpenRequest]:
-        """The feedback that no agent has finished with: red checks, and then comments."""
+        """The failed checks, and then the review comments, that no agent has dealt with yet."""
         red = dict.fromkeys(request_for(check.name, self.seen.head) for check in self.to_fix)
         done = {*self.record.handled, *self.seen.answered}
         done.update(request.key for request in red if request.title in self.record.tried_without_log)

@@ -9,7 +9,7 @@ from codeconvoy.schemas.text.advice import TERMINAL, Audience, Remedy
 
 
 class SendReply(NamedTuple):
-    """Answer the feedback that an agent has finished with."""
+    """Post the reply to the comment or the failed check with this key, which an agent has dealt with."""
 
     key: str
 
@@ -28,14 +28,14 @@ class RepeatChecks(NamedTuple):
 
 
 class StartFix(NamedTuple):
-    """Give feedback to its authors. `usd` is the job's budget, or 0 for none."""
+    """Start a job in which agents fix failed checks and comments. `usd` is its budget, or 0 for none."""
 
     requests: Sequence[OpenRequest]
     usd: float
 
 
 class StartUpdate(NamedTuple):
-    """Merge the base into the pull request, and push it."""
+    """Start a job that merges the base into the pull request, and pushes it. `usd` is its budget."""
 
     cause: tuple[str, ...]
     usd: float
@@ -67,7 +67,7 @@ class MergeHead(NamedTuple):
 
 
 class AskAgain(NamedTuple):
-    """Ask people who have accepted `head` to accept the present one."""
+    """Ask the people who have accepted the earlier commit `head` to accept the present head."""
 
     key: str
     logins: tuple[str, ...]
@@ -77,7 +77,7 @@ class AskAgain(NamedTuple):
 
 
 class PostNotice(NamedTuple):
-    """Write a comment, once for its key. The text is not escaped."""
+    """Post a comment on the pull request, unless one with this key was posted. The text is not escaped."""
 
     key: str
     text: str
@@ -101,7 +101,7 @@ PullAction = ForgeWrite | AskRetest | MergeHead | StartFix | StartUpdate
 
 @dataclass(frozen=True, slots=True)
 class PullStep:
-    """The stage of a pull request, and the one thing to do before deciding again."""
+    """The stage of a pull request, and the fleet's next action for it, after which it decides again."""
 
     stage: PullStage
     reason: str = ""
@@ -112,7 +112,10 @@ class PullStep:
 
     @property
     def detail(self) -> str:
-        """The reason with its remedies, as programs and earlier versions read it."""
+        """The reason for the stage, followed by the advised commands as they are typed in a terminal.
+
+        Programs and earlier versions read this text.
+        """
         return self.explain(TERMINAL)
 
     def explain(self, audience: Audience) -> str:

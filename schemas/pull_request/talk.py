@@ -1,10 +1,12 @@
-"""Decides what the fleet writes to people once it has nothing else to do for a pull request.
+"""Decides which comments the fleet posts on a pull request, once it has nothing else to do for it.
 
-1. A command that has had no other effect gets an answer. A bot gets none, and an outsider only one.
+1. A `/convoy` command that has had no other effect gets an answer. A bot gets none, and an untrusted user
+   only one.
 2. When a ticket's pull request is ready, the user who has labelled its issue is asked for the review.
 3. When an accepted pull request needs a person, those who have accepted it are mentioned.
-4. Before an approval, the labeller is warned once that the agent has not read their plain comment.
-5. A ticket's pull request gets a notice if its work was stopped elsewhere, as on its issue.
+4. If the user who has labelled the issue writes a comment without `/convoy`, they are warned once, before an
+   approval, that the agent has not read it.
+5. A ticket's pull request gets a notice if its work was stopped elsewhere, for example on its issue.
 """
 
 import zlib
@@ -43,7 +45,10 @@ class PullCommand(NamedTuple):
 
     @property
     def answer_key(self) -> str:
-        """Differs from `key`, so that a later fix still takes this comment and the rest of its thread."""
+        """The key of the fleet's answer to the command.
+
+        It differs from `key`, so that a later fix still passes this comment and its thread to an agent.
+        """
         return f"answer-{self.key}"
 
 
@@ -66,7 +71,7 @@ def next_message(
 def list_calls(
     situation: PullSituation, step: PullStep, commands: Sequence[PullCommand]
 ) -> Iterator[PostNotice | InviteReviewer]:
-    """Yield the messages for the people who have to act next."""
+    """Yield the comments and the requests for a review that notify people who must act on a pull request."""
     record = situation.record
     seen = situation.seen
     yield from _report_stop(situation, commands)

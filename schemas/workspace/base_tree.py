@@ -1,13 +1,16 @@
-"""Lets workspaces share the list of a large repository's files.
+"""Lets workspaces share the list of a large repository's files, instead of each writing it to Kafka.
 
-1. The first workspace lists its whole base tree. Its state keeps the offsets of those records.
-2. A later one `extends` that listing: it lists only the files that differ, and its state begins empty.
-3. Before a proposal, its writer appends `BaseListed` with the names that the proposal is the first to touch.
-   The state then has the same values for them as after a whole listing, so the same rules decide.
-4. The fold refuses edits of a name that was not listed. Readers take such names from the two listings.
+A workspace's *base tree* is the tree of the commit with which it began.
 
-Listings are read by their offsets, which `convoy forget` leaves readable. `convoy prune` keeps those
-that are extended.
+1. The first workspace lists its whole base tree in `WorkspaceOpened` records. Its state keeps their offsets.
+2. A later workspace `extends` that listing: it lists only the files that differ, and its state begins empty.
+3. Before a worker writes a proposal, it appends `BaseListed` with the paths that the proposal is the first to
+   touch. The state then has the same values for these paths as after a whole listing, so the same rules
+   decide.
+4. The fold refuses edits of a path that was not listed. Readers look such paths up in the two listings.
+
+Listings are read by their offsets, which `convoy forget` leaves readable. `convoy prune` keeps the listings
+that another workspace extends.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -30,7 +33,7 @@ LISTED_BYTES = 120
 
 @dataclass(frozen=True)
 class ListedFiles:
-    """The contents of the records that have opened one workspace."""
+    """The files that the `WorkspaceOpened` records of one workspace list, and those that they remove."""
 
     files: Mapping[str, Entry]
     removed: frozenset[str]
@@ -51,7 +54,7 @@ class ListedFiles:
 
 @dataclass(frozen=True)
 class BaseTree:
-    """A whole listing, with the differences of a workspace that extends it."""
+    """The files of a workspace's first commit: another workspace's whole list, plus its own differences."""
 
     whole: ListedFiles
     own: ListedFiles
@@ -79,7 +82,7 @@ class BaseTree:
 
 
 def listed_names(commit: str, names: Iterable[BaseName]) -> Iterator[BaseListed]:
-    """Split names of a base tree into parts that fit into records."""
+    """Split paths of a workspace's first commit into `BaseListed` records that stay within the size limit."""
     part: list[BaseName] = []
     size = 0
     for name in names:
@@ -95,13 +98,19 @@ def listed_names(commit: str, names: Iterable[BaseName]) -> Iterator[BaseListed]
 
 
 def spellings_of(name: BaseName) -> tuple[Spelling, ...]:
-    """Return a name as the state holds it. A spelling without files marks a free name as listed."""
+    """Convert a `BaseName` to the value that `Workspace.names` stores for it.
+
+    If no file has the name, the result is one spelling with 0 files, which shows that the name was listed.
+    """
     taken = tuple(Spelling(listed.path, listed.files, listed.entry is not None) for listed in name.paths)
     return taken or (Spelling(name.key, 0, is_file=False),)
 
 
 def add_listed(workspace: Workspace, listed: BaseListed) -> Workspace:
-    """Add the names that a workspace lacks. The others stay, since changes may have landed on them."""
+    """Return the workspace with the paths of a `BaseListed` record added to its state.
+
+    A path that the state has already stays as it is, since changes may have landed on it.
+    """
     base = workspace.base
     if base is None or base.extends is None or base.commit != listed.commit:
         return workspace

@@ -1,15 +1,20 @@
 """Decides who goes first, if several tasks must redo work on the same files.
 
-Suppose that A, B and C edit one line, and A lands. If B and C were reworked side by side, only one could
-land, and the other would be paid a third time. So each *claims* the file, and C waits until B has landed.
+Suppose that the tasks A, B and C edit one line of urls.py, and A lands. B and C are sent back. If their
+agents redid the work side by side, only one could land, and the other would be paid a third time. So their
+job writes `FilesClaimed` for each task. B's claim is older, so it is granted, and B's agent starts its
+*rework*. C waits without an agent. When B lands, its claim ends and C's is granted, so C's agent starts on a
+snapshot with both A and B.
 
-1. Two claims are rivals if one is for a file that the other's change edits. A repair, such as that of a
-   migration's number, claims the folder to which it adds files.
-2. The oldest claim gets all its files at once, as soon as no rival holds any. Later rivals can't pass a claim
-   that waits only for holders. They pass one that waits further back, so a crowd blocks no other files.
+1. Two claims are *rivals* if one is for a file that the other task's change edits. A task that repairs a
+   collision, such as two migrations with one number, claims the folder to which it adds files.
+2. The oldest claim gets all its files at once, as soon as no rival holds any of them. If a claim waits only
+   for holders, later rivals can't pass it. If it waits behind another waiting claim, they can, so a long line
+   for one file blocks no other files.
 3. A claim ends if its task lands, if its round is void or refused, or if its job releases it or closes.
-4. First turns claim nothing, and may overtake a holder. A claim that *reserves* prevents that: it is granted
-   once older edits of its files have left the gate's queue, and newer ones wait to be merged after it.
+4. A task's first round claims nothing, so it may land before a holder does. A claim that *reserves* its files
+   prevents that. It is granted once older edits of these files have left the gate's queue, and newer edits
+   wait to be merged after it.
 5. With a slow check, a claim may be granted as soon as its rivals are queued: see `stacked_reworks`.
 
 The claims of all jobs are here, on the one log that orders their changes. Jobs decide when to claim and when
@@ -30,7 +35,10 @@ _KEEPS_CLAIM = (AnswerKind.SENT_BACK, AnswerKind.HELD)
 
 
 def grant_claims(claims: Sequence[Claim], gate: GateState, offset: int) -> tuple[Claim, ...]:
-    """Return the claims, with all those granted that can begin at this offset of the log."""
+    """Return a workspace's claims on files, with each one granted that no longer has to wait for a rival.
+
+    `offset` is that of the record on `proposals` which is being folded.
+    """
     holders = [claim for claim in claims if claim.held_since is not None]
     next_in_line: list[Claim] = []
 
@@ -78,7 +86,7 @@ def _fail_differently(claim: Claim, other: Claim) -> bool:
 
 
 def find_blocker(claims: Sequence[Claim], task_id: str) -> tuple[Claim, list[str]] | None:
-    """Return the rival that a task waits for, and their common paths; None if there is no such rival."""
+    """Return the claim that a task's claim waits for, and the paths that both need; None if there is none."""
     own = next((claim for claim in claims if claim.task_id == task_id), None)
     if own is None or own.held_since is not None:
         return None
@@ -115,7 +123,10 @@ def find_reserved(claims: Sequence[Claim], task_id: str, proposed: Proposed) -> 
 
 
 def note_answer(workspace: Workspace, record: ProposalRecord, answer: Answer) -> Workspace:
-    """Record in the claims what the end of a round means for stacking."""
+    """Update the claims after a round has landed or failed the check, for the reworks that build on others.
+
+    See `stacked_reworks.note_landing` and `stacked_reworks.stop_after_failure`.
+    """
     claims = stop_after_failure(workspace.claims, record.task_id, answer)
     if answer.kind is AnswerKind.LANDED and isinstance(proposed := record.payload, Proposed):
         edited = list_edited(proposed)
@@ -126,7 +137,10 @@ def note_answer(workspace: Workspace, record: ProposalRecord, answer: Answer) ->
 def update_claims(
     workspace: Workspace, record: ProposalRecord, answer: Answer | None, offset: int
 ) -> tuple[Workspace, tuple[Claim, ...]]:
-    """Return the workspace with its claims after a record, and the claims whose jobs get an answer."""
+    """Add, end and grant a workspace's claims on files, after one record on `proposals`.
+
+    Return the new workspace, and the claims whose jobs get a `ClaimAnswered` fact.
+    """
     payload = record.payload
     claims = workspace.claims
     if isinstance(payload, FilesClaimed):

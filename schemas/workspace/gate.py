@@ -1,6 +1,7 @@
-"""The gate's part of the workspace's fold: the queue, the order of a batch, and `green`.
+"""Tracks a workspace's gate: its queue of proposals, the batch that is landing, and the last green change.
 
-The fold runs no check. It only guarantees that a batch lands exactly as the gate's worker has checked it.
+The fold runs no check. It only guarantees that a batch of proposals lands exactly as the gate's worker has
+checked it.
 """
 
 from collections.abc import Collection
@@ -39,7 +40,7 @@ def dequeue(gate: GateState, task_ids: Collection[str]) -> GateState:
 
 
 def is_in_order(gate: GateState, stamp: Stamp, head: int) -> bool:
-    """Return whether a stamped proposal would land on the tree on which it was stacked.
+    """Return whether a proposal of a checked batch would land on the very tree on which the gate checked it.
 
     Change numbers alone can't show that: a person's commit or another worker's batch may have taken the
     number of the predecessor.
@@ -50,7 +51,7 @@ def is_in_order(gate: GateState, stamp: Stamp, head: int) -> bool:
 
 
 def after_landing(gate: GateState, stamp: Stamp, head: int) -> GateState:
-    """Return the gate after a stamped proposal has landed. `head` includes it."""
+    """Return the gate's state after a proposal of a checked batch has landed as change number `head`."""
     successor = NextInBatch(batch=stamp.batch, position=stamp.position + 1, head=head)
     gate = replace(gate, next_in_batch=successor if stamp.position < stamp.size else None)
     if stamp.is_warm and gate.first_warm is None:

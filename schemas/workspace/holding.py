@@ -6,7 +6,7 @@ from codeconvoy.schemas.workspace.state import Workspace
 
 
 def must_hold(workspace: Workspace, proposed: Proposed) -> bool:
-    """Return whether a proposal that could land now has to be accepted first."""
+    """Return whether a proposal that could land now must first be approved by its tester and reviewers."""
     if not proposed.terms.hold and proposed.approval is None:
         return False
     changing = [edit for edit in proposed.edits if workspace.file(edit.path).entry != edit.result]
@@ -15,7 +15,10 @@ def must_hold(workspace: Workspace, proposed: Proposed) -> bool:
 
 
 def keeps_approval(proposed: Proposed) -> bool:
-    """Return whether a proposal is unmerged, or was merged in a way that needs no second review."""
+    """Return whether a proposal's approval still holds: it was not merged, or only in a way that is safe.
+
+    Safe are a three-way merge, a structural merge that needs no check, and one that keeps its own lines.
+    """
     if proposed.keeps_own_lines or proposed.merge is None or proposed.merge.strategy is Strategy.THREE_WAY:
         return True
     return proposed.merge.strategy is Strategy.STRUCTURAL and not proposed.needs_check

@@ -1,4 +1,4 @@
-"""Reasons to refuse a proposal that hold in any workspace: paths, sizes, contents."""
+"""Refuses proposals that are invalid in any workspace, because of their paths, sizes or contents."""
 
 import posixpath
 

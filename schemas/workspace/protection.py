@@ -64,7 +64,11 @@ def check_silencing(proposed: Proposed) -> None:
 
 
 def must_explain(proposed: Proposed) -> bool:
-    """Return whether a proposal goes back: it silences a finder, or weakens tests after a failed check."""
+    """Return whether a proposal is sent back once, so that its agent undoes or justifies a suspect edit.
+
+    An edit is suspect if it hides problems from a campaign's finder, or weakens tests after the check has
+    failed.
+    """
     terms = proposed.terms
     result = proposed.result
     has_agent = proposed.role != PERSON and not (isinstance(result, Worked) and result.reverts)

@@ -141,14 +141,14 @@ class Base(_State, frozen=True, kw_only=True):
 
     @property
     def whole_listing(self) -> TreeListing | None:
-        """The listing that other workspaces may extend, if this one has any."""
+        """The records that list all of the workspace's first files, for others to share; else None."""
         if self.missing or self.extends is not None:
             return None
         return self.listing
 
     @property
     def included(self) -> str:
-        """The commit of the uncommitted changes with which the result began on its branch, if any."""
+        """The commit that holds the user's uncommitted changes, if the result began with them; else empty."""
         return self.identity.included if self.identity else ""
 
 
@@ -167,7 +167,7 @@ class QueueEntry(_State, frozen=True, kw_only=True):
 
 
 class NextInBatch(_State, frozen=True, kw_only=True):
-    """The proposal that may continue a batch, and the head on which it may land."""
+    """The position in the gate's batch that has to land next, and the change on which it may land."""
 
     batch: str
     position: int
@@ -229,20 +229,23 @@ class GateState(_State, frozen=True, kw_only=True):
 
     @property
     def publishable(self) -> int | None:
-        """The last change that the branch may get; None: any, since no snapshot has passed."""
+        """The last change that may be written to the result branch; None: any, since none has passed."""
         if self.green is None:
             return None
         return max(self.green, self.excused)
 
     @property
     def pushable(self) -> int | None:
-        """Like `publishable`, for a branch that leaves this machine."""
+        """The last change that may be pushed to a remote.
+
+        That is `publishable`, unless that change has passed the check only with caches.
+        """
         if self.publishable is not None and self.is_warm_at(self.publishable):
             return max(self.fresh or 0, self.excused)
         return self.publishable
 
     def is_warm_at(self, change: int) -> bool:
-        """Return whether a snapshot may have work that has landed warm, and lacks a verdict from scratch."""
+        """Return whether a snapshot may hold work that has passed only with caches, and not from scratch."""
         if self.first_warm is None or change < self.first_warm:
             return False
         return change not in (0, self.fresh, self.excused)
@@ -251,7 +254,7 @@ class GateState(_State, frozen=True, kw_only=True):
         return not self.distrusts_caches and job_id not in self.misled_jobs
 
     def is_green_at(self, change: int) -> bool:
-        """Return whether this change is `green`, and its snapshot has not failed the check since."""
+        """Return whether this is the last change that has passed the check, and it has not failed since."""
         return self.green == change and self.red != change
 
 
@@ -262,7 +265,7 @@ OPEN = JobEnd(number=0)
 
 
 class Workspace(_State, frozen=True, kw_only=True):
-    """A line of changes, numbered from 1 without gaps."""
+    """The state of a workspace: a sequence of changes on top of one commit, numbered from 1 without gaps."""
 
     name: str
     base: Base | None = None

@@ -1,4 +1,7 @@
-"""Answers of `proposals`: how a round ended, and how a job was closed."""
+"""The answers with which a workspace's fold ends a task's round, or closes a job.
+
+The fold computes them from the records on the Kafka topic `proposals`.
+"""
 
 from enum import StrEnum
 
@@ -28,7 +31,7 @@ class AnswerKind(StrEnum):
 
 
 class Refusal(msgspec.Struct, frozen=True, kw_only=True):
-    """The reason why a job can't be done, as reported to its user."""
+    """The reason why a job can't be done, with the wrong field and a remedy, for the job's user."""
 
     field: str
     """The field of the job that is wrong."""
@@ -39,12 +42,12 @@ class Refusal(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def of(cls, bad: BadInput) -> Refusal:
-        """Convert an error to a part of a record."""
+        """Copy the field, the reason and the remedy of a `BadInput` error into a refusal."""
         return cls(field=bad.field, reason=bad.reason, remedy=bad.remedy)
 
 
 class Misfit(msgspec.Struct, frozen=True, kw_only=True):
-    """A task whose part can't be merged with the rest of its set."""
+    """A task whose edits can't be merged with those of the other tasks that must land together with it."""
 
     task_id: str
     reason: str

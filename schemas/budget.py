@@ -1,8 +1,8 @@
-"""The ledger of a job's budget, folded from the model calls on its log.
+"""Adds up what a job has spent, from the model calls on the Kafka topic `jobs`.
 
-For each call of a job with a budget there are two facts: that it begins, with the most that it can
-cost, written before anything is sent; and that it has ended, with what it did cost. A call of which
-only the first is there counts at the estimate in it, which a long call raises from time to time.
+If a job has a budget, each model call writes two facts. `CallBegun` is written before the request is sent,
+and has the most that the call can cost. `CallEnded` has the real cost. Until `CallEnded` arrives, the call
+counts at the estimate in `CallBegun`, which a long call raises from time to time.
 """
 
 import math
@@ -74,12 +74,15 @@ class Ceilings(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 def name_group_budget(group: str) -> str:
-    """Return the words for a group's budget. Keep them: they identify it in the reasons of old logs."""
+    """Return the phrase that names a group's budget in the reason of a job.
+
+    Don't reword the phrase: in old logs, only these words show that the group's budget has stopped a job.
+    """
     return f"the budget of group {group}"
 
 
 class Assumed(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """Money that is booked without knowing what the vendor bills."""
+    """A part of a model call's cost that is an estimate, because the vendor's real charge is unknown."""
 
     nano_usd: int
     reason: str
@@ -96,7 +99,10 @@ class OpenCall(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def cost(self) -> Amounts:
-        """The amount that is booked until the call ends, or permanently if its worker has died."""
+        """The call's estimate, or else its worst case.
+
+        This amount counts until the call ends, or permanently if the call's worker has died.
+        """
         if self.estimate is None:
             return self.worst
         return self.estimate
@@ -153,7 +159,7 @@ def began(
     task_id: str = "",
     estimate: Amounts | None = None,
 ) -> Ledger:
-    """Return the ledger after a call has begun, or has raised its estimate."""
+    """Return the ledger with a model call added as open, or with the raised estimate of an open call."""
     if (call := ledger.open.get(call_id)) is not None:
         if estimate is None or estimate.ms < call.cost.ms:
             return ledger
@@ -171,7 +177,10 @@ def began(
 def ended(
     ledger: Ledger, call_id: str, spent: Amounts, assumed: Iterable[Assumed] = (), model: str = ""
 ) -> Ledger:
-    """Return the ledger after a call has ended. A call that is not open has been counted already."""
+    """Return the ledger with an open model call replaced by its real cost, `spent`.
+
+    If the call is not open, it has been counted already, and the ledger stays the same.
+    """
     if call_id not in ledger.open:
         return ledger
     rest = {name: call for name, call in ledger.open.items() if name != call_id}
@@ -189,7 +198,7 @@ def has_cap(budget: Budget) -> bool:
 
 
 def limits_money(budget: Budget) -> bool:
-    """Return whether a budget needs the price of each model."""
+    """Return whether a budget limits dollars, for the job or for each task, and so needs model prices."""
     return budget.usd > 0 or budget.task_usd > 0
 
 

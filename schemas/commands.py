@@ -82,7 +82,7 @@ class RetryCommand(_OfTask, frozen=True, kw_only=True, tag="retry"):
 
 
 class ChooseCommand(_OfTask, frozen=True, kw_only=True, tag="choose"):
-    """Give a task another agent, model or effort. One that is at work goes on with them at once."""
+    """Give a task another agent, model or effort. A running task switches at once."""
 
     choice: AgentChoice
 
@@ -102,7 +102,10 @@ class GoalCommand(_Command, frozen=True, kw_only=True, tag="goal"):
 
 
 class ProceedCommand(_Command, frozen=True, kw_only=True, tag="proceed"):
-    """Let a campaign go on after its pilot, or accept a plan. The last three fields replace the plan's."""
+    """Let a campaign go on after its pilot, or accept a plan that waits for its user.
+
+    If `goal`, `tasks` or `contract` is set, it replaces that part of the plan.
+    """
 
     question: Annotated[int, msgspec.Meta(ge=0, le=1_000)] | msgspec.UnsetType = msgspec.UNSET
     """The number of the planner's question, so that no revision is accepted unread."""

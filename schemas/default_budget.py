@@ -1,4 +1,4 @@
-"""Gives the default budget to a job that nothing else bounds.
+"""Gives the default budget to a job that has no budget, no group's budget and no operator's ceiling.
 
 The fleet does that when it accepts a submission, so the budget is a part of the job's log. For a job with
 `goals`, convoy.toml is read later, and its budget replaces the default.
@@ -16,7 +16,10 @@ DEFAULT_USD = 20.0
 
 
 def with_default_budget(spec: JobSpec, paid_roles: Collection[str], ceilings: Ceilings) -> JobSpec:
-    """Return a job with the default budget if it needs one. `paid_roles` are its roles that call a model."""
+    """Return the job with the default budget, if it calls a model and nothing else limits its cost.
+
+    `paid_roles` are the job's roles that call a model.
+    """
     budget = spec.budget
     has_budget = budget.usd or budget.tokens or budget.seconds
     has_group_budget = spec.group is not None and spec.group.usd > 0
@@ -26,7 +29,7 @@ def with_default_budget(spec: JobSpec, paid_roles: Collection[str], ceilings: Ce
 
 
 def default_budget_notes(budget: Budget) -> tuple[str, ...]:
-    """Return a line for the start of a job that has the default budget."""
+    """Return the notice for the user that a job has the default budget; empty if it has another."""
     if not budget.is_default:
         return ()
     return (

@@ -35,11 +35,11 @@ class NeedsField(BadInput):
 
 
 class NoAccess(BadInput):
-    """A git host or a forge refuses this worker, or it has no token. Another worker may have access."""
+    """A git host or a forge refuses this worker, or the worker has no token. Others may have access."""
 
 
 class DoubtfulRefusal(NoAccess):
-    """A git host refuses in a way that it also does while it restarts, or has a full disk."""
+    """A git host refuses access, but perhaps only because it is restarting or has a full disk."""
 
 
 class SetupProblem(NamedTuple):
@@ -71,7 +71,7 @@ class Forbidden(Unavailable):
 
 
 class TooManyJobs(Unavailable):
-    """A job that the fleet starts by itself waits until another job of its owner has ended."""
+    """The fleet can't start a job by itself yet, because the owner has reached CONVOY_MAX_OPEN_JOBS."""
 
     def __init__(self, owner: str) -> None:
         super().__init__("fleet", f"{owner!r} has reached CONVOY_MAX_OPEN_JOBS", "See: convoy jobs")
@@ -133,7 +133,10 @@ class Exhausted(Unavailable):
 
 
 class Paused(Unavailable):
-    """A task waits for something that may take hours. That time counts against no deadline."""
+    """A task has to wait for something that may take hours, such as free disk space.
+
+    The wait counts against no deadline.
+    """
 
     seconds: float = float("inf")
     """The seconds until the pause ends, if that is known."""
@@ -184,7 +187,10 @@ class DiskFull(Paused):
 
 
 class CeilingReached(Paused):
-    """A daily ceiling has no room for a model call. The task keeps checking, since it may be raised."""
+    """A model call would exceed one of the operator's daily limits on spending.
+
+    The task waits and keeps checking, since the operator may raise the limit.
+    """
 
     def __init__(self, reason: str, remedy: str, seconds: float) -> None:
         super().__init__("ceiling", reason, remedy, retry_within=min(seconds, 15.0))
@@ -244,7 +250,7 @@ class Fenced(BusError):
 
 
 class Refused(BusError):
-    """The broker will never take a record as it is."""
+    """The Kafka broker rejects a record permanently, so sending the same record again can't help."""
 
 
 class ReadDenied(BusError):
@@ -292,7 +298,7 @@ class FilesNotMerged(AgentError):
 
 
 class MergeNotConfirmed(FilesNotMerged):
-    """Both sides have changed functions of these files, and the proposal's author has to read the merge."""
+    """The files merge, but both sides have changed the same functions, so the author must read the merge."""
 
 
 class OverBudget(AgentError):

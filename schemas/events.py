@@ -68,7 +68,7 @@ class Entry(_Record, frozen=True, kw_only=True):
 
 
 class Usage(_Record, frozen=True, kw_only=True):
-    """What model calls cost. Prompts and replies are referenced by hash, never inline."""
+    """The tokens and dollars that model calls have cost. Prompts and replies are referenced only by hash."""
 
     provider: str
     model: str
@@ -87,7 +87,7 @@ class Tried(_Record, frozen=True, kw_only=True):
 
 
 class FileChanged(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.FileChanged"):
-    """A change has created, edited or deleted the file. An entry is None if the file does not exist."""
+    """A change has created, edited or deleted the event's file. `before` or `after` is None for no file."""
 
     before: Entry | None
     after: Entry | None
@@ -96,7 +96,7 @@ class FileChanged(_Record, frozen=True, kw_only=True, tag_field="-type", tag="co
 class ConflictDetected(
     _Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ConflictDetected"
 ):
-    """A proposal edits the file, which has changed since its snapshot. It is being merged."""
+    """A proposal edits the event's file, which has changed since the proposal's snapshot. A merge follows."""
 
     strategy: Strategy
     number: int
@@ -146,7 +146,7 @@ class TestExecuted(_Record, frozen=True, kw_only=True, tag_field="-type", tag="c
 
 
 class ContextStale(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ContextStale"):
-    """The file has changed after the author of change `reader` had read it."""
+    """The author of change number `reader` had read the event's file, and the file has changed since."""
 
     reader: int
 

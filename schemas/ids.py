@@ -43,7 +43,10 @@ def retry_key(job_id: str) -> str:
 
 
 def next_job_id(unreached: str) -> str:
-    """Derive the id of the job that takes over the key of one whose host was never reached."""
+    """Derive the id of the job that replaces job `unreached`, which never reached its repository's host.
+
+    A later submission with the same key starts that new job.
+    """
     return derived("next job", unreached)
 
 
@@ -58,7 +61,7 @@ def event_id(workspace: str, path: str, proposal: int, event_type: EventType) ->
 
 
 def answer_id(job_id: str, kind: str, task_id: str, *numbers: int) -> str:
-    """Derive the id of the fact that answers a round, or a try to merge or to close."""
+    """Derive the id of the fact that reports to a job the outcome of a round, a merge or a try to close."""
     return derived("answer", job_id, kind, task_id, *numbers)
 
 

@@ -258,7 +258,7 @@ class ClaimAnswered(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="co
 
 
 class CloseAnswered(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CloseAnswered"):
-    """Whether the job is closed, or files that its reviews and tests judged have changed since."""
+    """The workspace's answer to `Close`: the job is closed, or reviewed or tested files have changed."""
 
     number: int
     """The number of the try to close the job."""
@@ -494,7 +494,7 @@ class TaskDropped(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
 
 
 class TasksWaiting(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TasksWaiting"):
-    """A worker holds tasks of the job that wait for a slot, and its queue moves."""
+    """A worker reports that tasks of the job wait for one of its slots, and that it is making progress."""
 
     role: str
     waited_ms: int = 0
@@ -502,11 +502,11 @@ class TasksWaiting(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
 
 
 class CheckRunning(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CheckRunning"):
-    """A runner is still checking for the job, at its gate or otherwise."""
+    """A runner reports that a check for the job is still running, at the gate or elsewhere."""
 
 
 class JobAdmitted(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.JobAdmitted"):
-    """The job's group has room for it or, if the job is queued, its owner has."""
+    """A waiting job may begin: its group has room for it or, if the job is queued, its owner has."""
 
     usd: float = 0.0
     """The group's budget at this time."""
@@ -537,17 +537,20 @@ class GroupChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
 
 
 class GroupRecorded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.GroupRecorded"):
-    """A part of a group's record, or all of it. Its key is the `group_key`, and no job's id."""
+    """A part of a group's record, or all of it. The Kafka key is the `group_key` instead of a job's id."""
 
     record: GroupRecord
 
 
 class GroupEmptied(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.GroupEmptied"):
-    """The last job of a group is erased. Its key is the `group_key`."""
+    """The last job of a group was erased. The Kafka key is the `group_key` instead of a job's id."""
 
 
 class TargetChanged(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.TargetChanged"):
-    """A wish for the target of a group's job, or the fleet's answer. A default changes nothing."""
+    """A user's request for the target of a group's job, or the fleet's note on that target.
+
+    A field that has its default value changes nothing.
+    """
 
     request: TargetRequest = TargetRequest.NONE
     wanted: WantedVersion = WantedVersion()
@@ -574,14 +577,14 @@ class RefMoved(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codecon
 
 
 class RoleUnavailable(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RoleUnavailable"):
-    """A fleet on demand can't start a role, so the job must not wait for it."""
+    """A fleet on demand can't start a worker for a role, so the job must not wait for one."""
 
     role: str
     reason: str
 
 
 class CostsForgotten(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CostsForgotten"):
-    """Jobs that share this job's ceiling are erased. Their costs still count against it."""
+    """`convoy forget` has erased jobs that share this job's ceiling. Their costs still count against it."""
 
     usd_by_job: dict[str, float]
 
@@ -640,7 +643,7 @@ class ModelCalled(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
 
 
 class CacheExpired(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CacheExpired"):
-    """A coding agent's call has paid for its conversation again, since a wait has outlasted the cache."""
+    """A model call has cost extra, because the vendor's cache of the conversation expired during a wait."""
 
     task_id: str
     expiry_id: str
@@ -663,7 +666,10 @@ class UpkeepAsked(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
 
 
 class UpkeepEnded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.UpkeepEnded"):
-    """A user takes back such requests, on whichever job of the pull request they were made."""
+    """A user ends the fleet's work on a pull request, by the ids of the requests for that upkeep.
+
+    The requests may have been made on any job of the pull request.
+    """
 
     upkeeps: tuple[str, ...]
 
@@ -677,7 +683,10 @@ class PullReported(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="cod
 
 
 class RetestAsked(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.RetestAsked"):
-    """The job's pull request needs a verdict for a new head or base. If that is pending, a runner gets it."""
+    """A git worker asks for the local check of the job's pull request, with a new head or a new base.
+
+    If the retest has no verdict yet, the job dispatches it to a runner.
+    """
 
     retest: Retest
     checks: tuple[DirectoryCheck, ...] = ()
@@ -691,7 +700,7 @@ class RetestEnded(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="code
 
 
 class MergeAsked(_Fact, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.MergeAsked"):
-    """`convoy pr merge` puts the job's pull request into the queue, renews that, or takes it back."""
+    """`convoy pr merge` puts the job's pull request into the merge queue, keeps it there, or takes it out."""
 
     wish: MergeWish
 

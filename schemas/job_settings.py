@@ -74,7 +74,7 @@ class GoalSettings(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class JobSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """The settings of convoy.toml, below the user's overrides."""
+    """The settings that a job takes from convoy.toml, unless its user has overridden them."""
 
     directory: str
     """The job's directory, which the user may have renamed since an earlier job."""
@@ -88,7 +88,7 @@ OVERRIDABLE = (*PARTS, "budget", *CheckSettings.__struct_fields__, *JobLimits.__
 
 
 def with_settings(spec: JobSpec, settings: JobSettings) -> JobSpec:
-    """Return a job with the settings that its user has not given."""
+    """Return the job completed with the settings of convoy.toml, except those that its user has given."""
     given = spec.given or GivenSettings()
     if given.awaits_file and (goals := settings.goals) is not None:
         given = replace(given, names=tuple(name for name in given.names if name not in goals.from_file))
@@ -142,7 +142,7 @@ def _choose_budget(submitted: Budget, settings: GoalSettings, given: GivenSettin
 
 
 def listed_tasks(spec: JobSpec) -> tuple[TaskSpec, ...]:
-    """Return a job's tasks, or those that its `goals` will become."""
+    """Return a job's `tasks` or, if its `goals` have not become tasks yet, a task for each goal."""
     if not spec.goals or spec.plans_goals or spec.until:
         return spec.tasks
     return _tasks_of_goals(spec, spec.agent or (UNKNOWN_ROLE,))

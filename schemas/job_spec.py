@@ -33,7 +33,7 @@ TASK_SECONDS = 600
 CODING_AGENT_SECONDS = 3_600
 """The default deadline of a coding agent's round, in seconds."""
 SETUP_SECONDS = 2 * CODING_AGENT_SECONDS
-"""The same for a round that writes settings. It includes all trials, and the next round would start over."""
+"""The default deadline of a setup's round. It includes all trials, and the next round would start over."""
 JOB_SECONDS = 7_200
 """The default deadline of a job. It counts from the job's latest landing."""
 CAMPAIGN_SECONDS = 365 * 86_400
@@ -94,14 +94,14 @@ class AcceptSpec(_Spec, frozen=True, kw_only=True):
 
     @property
     def roles(self) -> tuple[str, ...]:
-        """The roles that need a worker."""
+        """The tester, the reviewers and the arbiter, except for a person. Each of them needs a worker."""
         return tuple(
             role for role in (self.tester, *self.reviewers, self.arbiter) if role not in ("", PERSON)
         )
 
     @property
     def approvals_needed(self) -> int:
-        """The quorum, with its default filled in."""
+        """The number of approvals that a change needs: `quorum`, or else one from each reviewer."""
         return self.quorum or len(self.reviewers)
 
 
@@ -146,7 +146,7 @@ class TaskSpec(_Spec, frozen=True, kw_only=True):
 
 
 class OnMove(StrEnum):
-    """What happens to a running agent if a file that it was shown changes."""
+    """What happens to a running agent if another change lands in a file that the agent was shown."""
 
     TELL = "tell"
     """The agent continues. A coding agent is offered the new version. A model can't be reached during a
@@ -233,7 +233,7 @@ class RetriedTask(_Spec, frozen=True, kw_only=True):
 
 
 class CarriedAnswer(_Spec, frozen=True, kw_only=True):
-    """An answer from an earlier job."""
+    """The answer of a task in an earlier job, for the tasks of this job that need that task."""
 
     answer: TaskAnswer
     tasks: tuple[int, ...]
@@ -384,7 +384,7 @@ class GroupSpec(_Spec, frozen=True, kw_only=True):
 
 
 class UncommittedSettings(_Spec, frozen=True, kw_only=True):
-    """A convoy.toml in which the user's working tree differs from its commit."""
+    """The uncommitted version of a convoy.toml in the user's working tree."""
 
     folder: str
     base: str = ""
@@ -397,7 +397,7 @@ class UncommittedSettings(_Spec, frozen=True, kw_only=True):
 
 
 class GoalDetails(_Spec, frozen=True, kw_only=True):
-    """What the task of one of a job's `goals` gets besides its text."""
+    """The id and the attachments of one of a job's `goals`. The goal's task gets them."""
 
     id: str = ""
     attachments: tuple[Attachment, ...] = ()
@@ -571,7 +571,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
     """The text that every step of `goal` gets, such as the interfaces between the steps."""
 
     def choice_of(self, task: TaskSpec) -> AgentChoice:
-        """Return who works on a task: its own values, or else the job's."""
+        """Return the agent, the model and the effort of a task: its own values, or else the job's."""
         from_file = self.given.from_file if self.given else ()
         return AgentChoice(
             agent=task.role,
@@ -586,7 +586,10 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
         return list(dict.fromkeys(map(self.choice_of, tasks)))
 
     def assign(self, task: TaskSpec, choice: AgentChoice) -> TaskSpec:
-        """Return a task of this job with a choice. It only lists the values that differ from the job's."""
+        """Return `task` with the agent, the model and the effort of `choice`.
+
+        The task names a model or an effort only if that differs from the job's value for the agent.
+        """
         usual = self.choice_of(TaskSpec(role=choice.agent))
         return msgspec.structs.replace(
             task,
@@ -608,7 +611,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
 
     @property
     def authors(self) -> tuple[str, ...]:
-        """The roles that the job names to plan its work, and to do it."""
+        """The roles of the job's planner and of the agents that edit files, each once."""
         planner = self.planner or self.owning_planner
         edits = self.pipeline.generate if self.files or planner or self.until else ()
         return tuple(dict.fromkeys(filter(None, (planner, *edits, *(task.role for task in self.tasks)))))
@@ -643,7 +646,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
 
     @property
     def goal_details(self) -> tuple[GoalDetails, ...]:
-        """The details of each of `goals`."""
+        """The id and the attachments of each of the job's `goals`, in the same order."""
         if self.given and self.given.goal_details:
             return self.given.goal_details
         return (GoalDetails(),) * len(self.goals)
@@ -679,12 +682,15 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
 
     @property
     def finder(self) -> str:
-        """The finder whose rules bind the job's changes: its own, or that of the campaign it continues."""
+        """The command that lists a campaign's problems: `until`, or that of the continued campaign."""
         return self.until or self.retry.finder
 
     @property
     def renewed_budget(self) -> Budget:
-        """The budget of a job with which a user continues this one."""
+        """The job's budget, plus the tokens and seconds that were deducted for earlier jobs of its upkeep.
+
+        A job with which a user continues this one gets that full budget.
+        """
         deducted = self.retry.deducted
         return msgspec.structs.replace(
             self.budget,
@@ -694,7 +700,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
 
     @property
     def round_seconds(self) -> int:
-        """Seconds for each round of a task."""
+        """The time limit of one round of a task, in seconds: the user's, or else the default."""
         if self.setup is not None:
             return self.task_deadline_seconds or SETUP_SECONDS
         return self.task_deadline_seconds or (
@@ -703,7 +709,7 @@ class JobSpec(_Spec, frozen=True, kw_only=True, dict=True):
 
     @property
     def quiet_seconds(self) -> int:
-        """Seconds without progress after which a check is stopped; 0 if the user has limited a round."""
+        """The seconds without progress after which a check is stopped; 0 if the user has limited a round."""
         return 0 if self.task_deadline_seconds else self.round_seconds * 2 // 3
 
 

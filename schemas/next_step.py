@@ -76,7 +76,10 @@ class NextStep:
 
 @dataclass(frozen=True, kw_only=True)
 class ResultFacts:
-    """All that the table reads. Names and ids are words of a shell command, and empty if there is none."""
+    """The facts about a result, from which `decide_step` chooses the command that the user should run next.
+
+    Names and ids are ready to be used as words of a shell command, and are empty if they don't apply.
+    """
 
     titles: Mapping[str, str] = field(default_factory=dict)
     """The title of each goal, by its id. A stopped job may have that of its stopped goal."""
@@ -305,7 +308,10 @@ def decide_step(facts: ResultFacts, audience: Audience = TERMINAL) -> NextStep:
 
 
 def apply_instead(facts: ResultFacts, audience: Audience) -> str:
-    """Return the command that applies the ready goals, if only another job's stopped work comes before it."""
+    """Return the `convoy apply` command for a result's ready goals, as an alternative to the advised step.
+
+    It is empty unless only the stopped work of another job keeps that command from being advised.
+    """
     if facts.first_ready_job == facts.stopped_job:
         return ""
     if facts.open_job or facts.lacks_carried_goals or facts.is_unpublished or not facts.has_work_left:
@@ -315,18 +321,21 @@ def apply_instead(facts: ResultFacts, audience: Audience) -> str:
 
 
 def choose_most_urgent(targets: Collection[ResultFacts]) -> ResultFacts:
-    """Return the facts of the target whose step comes first in the table."""
+    """Return those of the targets' facts whose next step is the most urgent, by the order of `_TABLE`."""
     return next((facts for row in _TABLE for facts in targets if row.condition(facts)), ResultFacts())
 
 
 def continuing_commands(facts: ResultFacts, audience: Audience) -> list[str]:
-    """Return all commands that go on with stopped work, the best one first."""
+    """Return all `convoy` commands that can continue a result's stopped work, the best one first."""
     steps = _steps(_CONTINUING, facts, audience)
     return list(dict.fromkeys(step.command for step in steps))
 
 
 def decide_remedy(facts: ResultFacts) -> Remedy:
-    """Return the step of stopped work as data, for a report whose readers are not known yet."""
+    """Return the command that continues stopped work, as a `Remedy` that is not formatted yet.
+
+    A report can then spell it for a terminal or for a forge, once its readers are known.
+    """
     row = next(row for row in _CONTINUING if row.condition(facts))
     assert isinstance(row.command, AdvisedCommand), "only `convoy` continues stopped work"
     before = row.before.format_map(vars(facts))

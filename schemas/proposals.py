@@ -60,7 +60,7 @@ class Listed(_Record, frozen=True, kw_only=True):
 
 
 class TreeListing(_Record, frozen=True, kw_only=True):
-    """The place on `proposals` of the records that have opened a workspace."""
+    """The offsets on `proposals` of a workspace's `WorkspaceOpened` records, which list its first files."""
 
     workspace: str
     offsets: tuple[int, ...]
@@ -116,7 +116,7 @@ class WorkspaceOpened(
 
 
 class BasePath(_Record, frozen=True, kw_only=True):
-    """A file or directory of the base tree."""
+    """A file or a directory in the commit with which a workspace began."""
 
     path: str
     files: int
@@ -126,7 +126,10 @@ class BasePath(_Record, frozen=True, kw_only=True):
 
 
 class BaseName(_Record, frozen=True, kw_only=True):
-    """The paths of the base tree that differ only in case or Unicode form; none if the name is free."""
+    """The paths in a workspace's first commit that are equal apart from case and Unicode form.
+
+    `paths` is empty if that commit has no such path.
+    """
 
     key: str
     """The paths as `path_names.folded` returns them."""
@@ -134,7 +137,10 @@ class BaseName(_Record, frozen=True, kw_only=True):
 
 
 class BaseListed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.BaseListed"):
-    """The names of the base tree that a following proposal touches, if its workspace extends a listing."""
+    """Adds paths of a workspace's first commit to its state, before a proposal touches them.
+
+    Only a workspace that shares another one's list of files needs this record: see `workspace.base_tree`.
+    """
 
     commit: str
     names: tuple[BaseName, ...]
@@ -143,7 +149,7 @@ class BaseListed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="cod
 class WorkspaceAdopted(
     _Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.WorkspaceAdopted"
 ):
-    """An owner claims a workspace from before jobs had owners. The first claim counts."""
+    """Gives an owner to a workspace from before jobs had owners. Only the first such record counts."""
 
     owner: str
 
@@ -155,7 +161,7 @@ class ChangesApplied(_Record, frozen=True, kw_only=True, tag_field="-type", tag=
 
 
 class ChangesChosen(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.ChangesChosen"):
-    """The user drops changes of the workspace, takes a drop back, or wants them first."""
+    """The user drops changes of the workspace, restores dropped ones, or wants to apply some first."""
 
     choice: GoalChoice
     changes: tuple[int, ...]
@@ -188,14 +194,14 @@ class Edit(_Record, frozen=True, kw_only=True):
 
 
 class Carried(_Record, frozen=True, kw_only=True):
-    """The content of a file as it is, for readers without access to the repository."""
+    """The content of a file, put into a record for readers that have no access to the repository."""
 
     path: str
     content: bytes
 
 
 class MergeTry(_Record, frozen=True, kw_only=True):
-    """One try to merge a proposal with what has landed since its snapshot."""
+    """One try to merge a proposal with what has landed since its snapshot: its strategy and its number."""
 
     strategy: Strategy
     number: int
@@ -203,7 +209,7 @@ class MergeTry(_Record, frozen=True, kw_only=True):
 
 
 class Terms(_Record, frozen=True, kw_only=True):
-    """The settings of a job that apply to all proposals of its tasks."""
+    """The settings of a job that travel with each of its proposals, for the workspace's fold and workers."""
 
     consistency: Consistency = Consistency.EVENTUAL
     strategies: tuple[Strategy, ...] = ()
@@ -254,21 +260,21 @@ class Terms(_Record, frozen=True, kw_only=True):
 
 
 class Judged(_Record, frozen=True, kw_only=True):
-    """A file, as of a snapshot: read by an agent, or judged by reviews and tests."""
+    """A file, with the snapshot in which an agent has read it, or in which it was reviewed or tested."""
 
     path: str
     snapshot: int
 
 
 class Notice(_Record, frozen=True, kw_only=True):
-    """An agent was shown that its version of a file would undo a change of others."""
+    """Records that an agent was warned that its version of a file would undo a change of others."""
 
     path: str
     change: int
 
 
 class QueuedRound(_Record, frozen=True, kw_only=True):
-    """A round whose proposal had not landed when a rework, or a set's joint change, built on it."""
+    """Names a proposal that had not landed yet when a rework, or a set's joint change, was built on it."""
 
     task_id: str
     round: int
@@ -354,13 +360,13 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
 
     @property
     def is_part(self) -> bool:
-        """Whether it waits for the other parts of its set."""
+        """Whether the proposal is one task's part of a set, and is held until the other parts are ready."""
         is_joint = bool(self.parts) or self.approval is not None
         return bool(self.terms.together and (self.edits or self.stacked_on)) and not is_joint
 
     @property
     def last_seen(self) -> int:
-        """The last change that the edits take into account."""
+        """The number of the last change that the edits build on: their snapshot, or that of their merge."""
         return max(self.snapshot, self.merged_on)
 
     @property
@@ -372,7 +378,7 @@ class Proposed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codec
 
     @property
     def needs_check(self) -> bool:
-        """Whether it was merged in a way whose result may land only after the job's check has passed."""
+        """Whether the proposal was merged in a way that is only safe if the job's check passes on it."""
         return self.keeps_own_lines or needs_check(self.rules)
 
 
@@ -415,7 +421,10 @@ class Void(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvo
 
 
 class Close(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.Close"):
-    """The orchestrator ends a job, unless a judged file has changed since. Repeated until answered."""
+    """The orchestrator asks that no further proposal of a job lands. It repeats that until it is answered.
+
+    The job stays open if a file in `judged` has changed since it was reviewed or tested.
+    """
 
     number: int
     """Counts the tries to end the job, from 1."""
@@ -498,7 +507,7 @@ class AgentSession(_Record, frozen=True, kw_only=True):
 
 
 class LeftOut(_Record, frozen=True, kw_only=True):
-    """A file that an agent has made or changed, and that no proposal can hold."""
+    """A file that an agent has written, but that can't be proposed, for example because git ignores it."""
 
     path: str
     reason: str
@@ -507,7 +516,10 @@ class LeftOut(_Record, frozen=True, kw_only=True):
 
 
 class DraftPart(_Record, frozen=True, kw_only=True):
-    """A part of a large draft or a checkpoint. All parts form a StoredResult or a delta, in MessagePack."""
+    """One piece of an agent's draft or checkpoint, which is split so that it fits into Kafka records.
+
+    Together, the pieces are a `StoredResult` in MessagePack, or a delta from an earlier draft.
+    """
 
     sha256: str
     """The hash of the whole draft in MessagePack."""

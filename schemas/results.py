@@ -28,7 +28,7 @@ class _Result(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Overlap(_Result, frozen=True, kw_only=True):
-    """A change of others, made while an agent worked, that the agent's version of a file lacked."""
+    """A change of others that landed while an agent worked, and that the agent's copy of a file lacked."""
 
     path: str
     change: int
@@ -162,7 +162,10 @@ class Checked(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codeco
 
     @property
     def split_scratch_seconds(self) -> float:
-        """Like `scratch_seconds`, which is for whole commands, but with the shards that the preflight had."""
+        """The seconds that `prepare` and the check take from scratch, if the check is split into shards.
+
+        That is `scratch_seconds`, minus the time that the preflight's shards have saved.
+        """
         whole_seconds = max(self.durations.values(), default=0.0)
         saved_by_shards = whole_seconds - self.seconds if 0 < self.seconds < whole_seconds else 0.0
         return self.scratch_seconds - saved_by_shards
@@ -254,7 +257,7 @@ class Imported(_Result, frozen=True, kw_only=True, tag_field="-type", tag="codec
 
 
 class PullRequestLink(_Result, frozen=True, kw_only=True):
-    """What a workspace has pushed, and its pull request."""
+    """The commit that a workspace has last pushed, with the number, URL and settings of its pull request."""
 
     repository: str = ""
     """The URL of the repository that gets the pull request."""

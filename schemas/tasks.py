@@ -435,12 +435,16 @@ class Task(_Part, frozen=True, kw_only=True):
 
     @property
     def time_limit(self) -> int:
-        """The seconds that a worker may take. A last check gets two thirds, enough for four runs."""
+        """The seconds that a worker may spend on the task.
+
+        If a check may run for as long as it makes progress, the limit is six times `MAX_CHECK_SECONDS`. A
+        job's last check gets two thirds of the limit, which is then enough for four runs.
+        """
         return 6 * MAX_CHECK_SECONDS if self.quiet_seconds else self.deadline_seconds
 
     @property
     def choice(self) -> AgentChoice:
-        """Who works on the task."""
+        """The agent, the model and the effort that work on the task."""
         model = self.models.get(self.role, "")
         effort = self.efforts.get(self.role, "")
         return AgentChoice(agent=self.role, model=model, effort=effort, from_file=self.from_file)
@@ -468,7 +472,7 @@ class Task(_Part, frozen=True, kw_only=True):
 
     @property
     def script(self) -> str:
-        """The script with which the task begins; empty if it has none, or has been finished before."""
+        """The `script` that runs before the task's agent; empty if none does, or the task was done before."""
         has_landed = self.former is not None and self.former.has_landed
         was_finished = has_landed or any(message.is_follow_up for message in self.messages)
         if isinstance(self.work, EditWork) and not was_finished:
@@ -477,7 +481,7 @@ class Task(_Part, frozen=True, kw_only=True):
 
     @property
     def import_work(self) -> ImportWork | None:
-        """The work, if the task reads its job's repository."""
+        """The task's `ImportWork`; None if the task does not import its job's repository."""
         return self.work if isinstance(self.work, ImportWork) else None
 
     @property
@@ -498,7 +502,7 @@ class Task(_Part, frozen=True, kw_only=True):
 
     @property
     def is_on_joint_change(self) -> bool:
-        """Whether this round builds on the joint change of the steps that are checked together with it."""
+        """Whether this round starts from the merged edits of all tasks that must land together with it."""
         return bool(self.terms.together and self.stacked_on)
 
     @property
@@ -538,7 +542,7 @@ class Task(_Part, frozen=True, kw_only=True):
 
     @property
     def rescue_id(self) -> str:
-        """The task id under which a person lands the task's draft. That change belongs to no job."""
+        """The task id that is used if a person lands this task's draft by hand. That change has no job."""
         return ids.derived("rescue", self.task_id, self.round)
 
     @property
@@ -626,7 +630,7 @@ class Task(_Part, frozen=True, kw_only=True):
 
     @property
     def stored_files(self) -> tuple[Attachment, ...]:
-        """The files that are kept and forgotten with the task."""
+        """The attachments and the pictures of the task. They are stored and erased together with it."""
         return joined(self.all_attachments, self.pictures)
 
     @property
@@ -640,14 +644,14 @@ class Task(_Part, frozen=True, kw_only=True):
 
     @property
     def plan_scope(self) -> PlanWork | None:
-        """The roles and files that a plan may name; None if the task is not to plan."""
+        """The task's `PlanWork`, with the roles and files that a plan may name; None if it does not plan."""
         if isinstance(self.work, PlanWork):
             return self.work
         return None
 
     @property
     def merge(self) -> MergeTry | None:
-        """The try to merge; None if the task is not a merge."""
+        """The strategy and the number of the merge that this task is to try; None for any other task."""
         if isinstance(self.work, MergeWork):
             return self.work.merge
         return None
@@ -660,7 +664,7 @@ class Task(_Part, frozen=True, kw_only=True):
         return 0
 
     def in_first_round(self) -> Task:
-        """Return the task as it was before any of its work was sent back."""
+        """Return the task in round 1, without its feedback and its earlier proposal."""
         work = self.work
         if isinstance(work, EditWork | TestWork):
             work = msgspec.structs.replace(work, feedback=())

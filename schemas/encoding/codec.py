@@ -132,9 +132,10 @@ def schemas_version() -> int:
 
 
 class _KnownSchemas:
-    """Finds a schema by its fingerprint.
+    """Finds a current or a released Avro schema by its fingerprint.
 
-    Many commands meet no record, and most only current ones. So a schema is read when it is first needed.
+    Many `convoy` commands decode no record, and most decode only current ones. So a schema is read when it is
+    first needed.
     """
 
     def __init__(self, schemas: SchemaSet) -> None:

@@ -1,7 +1,8 @@
 """Reads groups from logs before 0.8.0, which kept a group's facts on its jobs. This module is frozen.
 
-Each copy becomes a part of a `GroupRecord`, and readers merge these parts with the group's own facts. The
-fleet records the result before a job leaves the group, so an old group needs no migration.
+The facts on each job become a part of a `GroupRecord`, and readers merge these parts with the facts under the
+group's own key. The fleet records the merged result before a job leaves the group, so an old group needs no
+migration.
 """
 
 from collections.abc import Iterable
@@ -40,13 +41,19 @@ class GroupCopies(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         )
 
     def as_record(self) -> GroupRecord:
-        """Return the copies without the history, of which only the group's latest one is read."""
+        """Return these facts as a part of a `GroupRecord`, without `history`.
+
+        Only the latest history among all jobs of the group is read.
+        """
         unusable = UnusableTargets(reasons=self.unusable)
         return GroupRecord(told=self.told, command=self.command, unusable=unusable)
 
 
 def count_changes(fact: GroupChanged) -> int:
-    """Return the amount by which a fact raises `Membership.changes`. Stored marks depend on it."""
+    """Return the amount by which a `GroupChanged` fact raises `Membership.changes`.
+
+    Don't change this count: the revision in each stored `FinishMark` contains it.
+    """
     return len([*filter(None, (fact.wakes_group, fact.command, fact.told))])
 
 
@@ -69,7 +76,10 @@ def convert_history(history: GroupHistory) -> GroupRecord:
 
 
 class ErasedGroup(msgspec.Struct, frozen=True, array_like=True):
-    """The totals and the budget of a group without a job, as a key of a mark of `convoy forget` has them."""
+    """The totals and the budget of a group whose jobs are all erased.
+
+    Earlier versions of `convoy forget` kept this record as JSON, among the keys in their marker on Kafka.
+    """
 
     owner: str
     name: str
@@ -82,7 +92,10 @@ class ErasedGroup(msgspec.Struct, frozen=True, array_like=True):
 
 
 def groups_in(keys: Iterable[str]) -> dict[tuple[str, str], ErasedGroup]:
-    """Return the latest record of each group, by its owner and name."""
+    """Decode the erased groups among the keys of `convoy forget`'s markers, by owner and name.
+
+    If a group has several records, the latest one is returned.
+    """
     groups = []
     for key in sorted(keys):
         with suppress(msgspec.DecodeError):  # a foreign record must not stop the projector

@@ -7,7 +7,11 @@ from codeconvoy.schemas.job_spec import JobSpec
 
 
 def in_long_form(spec: JobSpec, earlier: JobSpec) -> JobSpec:
-    """Return the job of a command as clients before 0.6.0 sent it, with the settings of such a job."""
+    """Return `spec` as clients before 0.6.0 would have sent it, so that it can be compared with `earlier`.
+
+    Those clients turned `goals` into tasks, and filled in the settings. The settings are taken from
+    `earlier`, the job on the old log.
+    """
     agents = spec.agent or tuple(task.role for task in earlier.tasks) or earlier.pipeline.generate
     if earlier.goals or not agents:
         return spec

@@ -10,7 +10,10 @@ from codeconvoy.schemas.options.table import OPTIONS
 
 
 def with_options(spec: JobSpec, values: Mapping[str, object]) -> JobSpec:
-    """Return a job with the given values. The caller completes its pull request, since it may have none."""
+    """Return the job with the values of options, by name, copied to its fields.
+
+    The options of a pull request are left to the caller, since the job may have no `pull_request`.
+    """
     fields = fields_of(values)
     if "deadline_seconds" in fields:
         fields["is_deadline_given"] = fields["deadline_seconds"] == JOB_SECONDS
@@ -23,7 +26,10 @@ def with_options(spec: JobSpec, values: Mapping[str, object]) -> JobSpec:
 
 
 def fields_of(values: Mapping[str, object], part: str = "") -> dict[str, Any]:
-    """Return the fields that the given values set in a job, or in a part of it such as `pull_request.ci`."""
+    """Convert the values of options, by name, to the fields that they set in a job.
+
+    With `part`, such as `pull_request.ci`, the result has the fields of that nested record instead.
+    """
     fields = {}
     for name, value in values.items():
         option = OPTIONS[name]

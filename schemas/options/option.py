@@ -23,7 +23,7 @@ class Panel(StrEnum):
 
 
 class InRetry(Enum):
-    """The value that a retry, a follow-up or an update gets."""
+    """Where a retry, a follow-up or an update takes an option's value from."""
 
     KEPT = auto()
     """That of the earlier job."""
@@ -36,7 +36,7 @@ class InRetry(Enum):
 
 
 class InGroup(Enum):
-    """How `run --each` treats an option, especially if it is repeated after the work has begun."""
+    """Whether `convoy run --each` takes an option, and whether repeating the command may change its value."""
 
     CHANGEABLE = auto()
     """A new value applies to all unfinished targets."""
@@ -97,7 +97,10 @@ class Option:
         return self.types == (bool, NoneType)
 
     def is_given(self, value: object) -> bool:
-        """Return whether a value overrides the default. An empty one does if None stands for "not given"."""
+        """Return whether a value of this option was given by the user, and so overrides the default.
+
+        An empty value, as in `--check ''`, counts as given if the option uses None for "not given".
+        """
         if NoneType in self.types and self.item_type is None:
             return value is not None
         return bool(value)

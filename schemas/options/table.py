@@ -530,6 +530,6 @@ def options_with(rule: InGroup | InRetry) -> list[Option]:
 
 
 def option_of(field: str) -> Option | None:
-    """Return the option that sets a field of a job, or else has its name."""
+    """Return the option that sets a job's `field`, or else the option of that name; None if there is none."""
     setting = (option for option in OPTIONS.values() if field in (option.field, *option.decides))
     return next(setting, OPTIONS.get(field)) if field else None

@@ -1,8 +1,8 @@
-"""The agent, the model and the effort of a goal, and the one function that decides them.
+"""The agent, the model and the effort of a goal, and `choose_agent`, which decides them for its next job.
 
-1. A value that the user gives to `retry` or `tell` applies from then on.
-2. A value that has come from convoy.toml follows that file.
-3. Every other value stays. But a model does not move to another agent, which would not know it.
+1. A value that the user gives to `convoy retry` or `convoy tell` applies from then on.
+2. A value that has come from convoy.toml changes if that file changes.
+3. Every other value stays. But if the agent changes, the model is not kept: the new agent would not know it.
 """
 
 from collections.abc import Mapping, Sequence
@@ -29,7 +29,7 @@ class AgentChoice(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     def over(
         self, models: Mapping[str, str], efforts: Mapping[str, str]
     ) -> tuple[dict[str, str], dict[str, str]]:
-        """Return the models and the efforts of all roles, with these for this agent."""
+        """Return copies of `models` and `efforts`, in which this choice's agent has its model and effort."""
 
         def replaced(values: Mapping[str, str], own: str) -> dict[str, str]:
             return {role: value for role, value in {**values, self.agent: own}.items() if value}
@@ -38,7 +38,7 @@ class AgentChoice(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class AgentWish(msgspec.Struct, frozen=True, kw_only=True):
-    """The values of a command's options, or of convoy.toml. None means that there is none."""
+    """The agents, the model and the effort that a command or convoy.toml names. None: it is not named."""
 
     agents: Sequence[str] = ()
     model: str | None = None
@@ -48,7 +48,11 @@ class AgentWish(msgspec.Struct, frozen=True, kw_only=True):
 def choose_agent(
     current: AgentChoice, given: AgentWish, file: AgentWish | None, position: int = 0
 ) -> AgentChoice:
-    """Return who continues a goal. Several agents share the goals by their `position`."""
+    """Return the agent, the model and the effort with which a goal continues.
+
+    The user's options in `given` come first. Next comes convoy.toml in `file`, for the values that came from
+    that file. Otherwise `current` stays. If several agents are named, the goal's `position` selects one.
+    """
     follows = current.from_file if file else ()
     file = file or AgentWish()
     agents = given.agents

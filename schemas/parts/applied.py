@@ -6,7 +6,10 @@ import msgspec
 
 
 class AppliedChanges(msgspec.Struct, frozen=True, kw_only=True):
-    """A set of changes that only grows: applied code is the user's, even if they remove it again."""
+    """The numbers of a workspace's changes that the user's branch has received.
+
+    The set only grows: applied code belongs to the user, even if they remove it again.
+    """
 
     through: int = 0
     """All changes up to this one are applied."""
@@ -36,7 +39,7 @@ class AppliedChanges(msgspec.Struct, frozen=True, kw_only=True):
         return self | AppliedChanges(later=tuple(numbers))
 
     def without(self, numbers: Iterable[int]) -> AppliedChanges:
-        """Return the changes that stay out if the user asks for some again."""
+        """Return the applied changes except `numbers`, which the user wants to apply once more."""
         return NOTHING_APPLIED.with_numbers({*range(1, self.through + 1), *self.later}.difference(numbers))
 
 

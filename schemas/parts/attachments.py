@@ -66,7 +66,10 @@ class Attachment(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
     @property
     def unique_name(self) -> str:
-        """The end of its path in a sandbox. Browsers give all pasted pictures the same name."""
+        """The end of the attachment's path in a sandbox: a folder from its hash, and its file name.
+
+        The folder is needed because browsers give all pasted pictures the same name.
+        """
         return f"{self.key[:8]}/{self.file_name}"
 
 

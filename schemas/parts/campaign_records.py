@@ -47,7 +47,7 @@ class Quota(_Record, frozen=True, kw_only=True):
 
 
 class ShareAttempt(_Record, frozen=True, kw_only=True):
-    """The problems that a task was given."""
+    """One task's attempt at some of a campaign's problems, which are stored only as digests."""
 
     task_id: str
     keys: tuple[int, ...]
@@ -57,7 +57,7 @@ class ShareAttempt(_Record, frozen=True, kw_only=True):
 
 
 class Share(_Record, frozen=True, kw_only=True):
-    """The problems of one task."""
+    """The problems of a campaign that are given to one task."""
 
     problems: tuple[Problem, ...]
     claims: tuple[int, ...]
@@ -78,7 +78,7 @@ class Share(_Record, frozen=True, kw_only=True):
 
 
 class Demand(_Record, frozen=True, kw_only=True):
-    """The tasks that a campaign can start now, and the problems that they must not get."""
+    """A campaign's request for new tasks: how many to make, and which problems they must not get."""
 
     tasks: int = 0
     claims: tuple[int, ...] = ()
@@ -95,7 +95,7 @@ class Demand(_Record, frozen=True, kw_only=True):
 
 
 class Example(_Record, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The changes that a campaign's agents are shown: those of its groundwork, or else of its pilot."""
+    """The changes that a campaign's agents get as an example: those of its groundwork or of its pilot."""
 
     workspace: str
     tasks: tuple[str, ...]
@@ -108,7 +108,7 @@ class Example(_Record, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 class FailedTask(_Record, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A task of an earlier job whose problems are left."""
+    """A task of an earlier job of a campaign that has not fixed its problems, with the reason."""
 
     task_id: str
     keys: tuple[int, ...]
@@ -117,7 +117,7 @@ class FailedTask(_Record, frozen=True, kw_only=True, forbid_unknown_fields=True)
 
 
 class LeftProblem(_Record, frozen=True, kw_only=True):
-    """A problem that is not fixed yet."""
+    """A problem that a campaign has not fixed yet, with the last task that has failed on it."""
 
     problem: Problem
     task_id: str = ""

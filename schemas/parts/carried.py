@@ -11,7 +11,7 @@ NO_CHANGE = 0
 
 
 class ResolvedFile(msgspec.Struct, frozen=True, kw_only=True):
-    """A file of the goals that a person's resolution holds."""
+    """A file in a commit with which a person has resolved conflicts, and the goals' changes of the file."""
 
     path: str
     is_resolved: bool
@@ -23,7 +23,7 @@ class ResolvedFile(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CarriedResolution(msgspec.Struct, frozen=True, kw_only=True):
-    """A commit in which a person has brought goals together with the user's branch."""
+    """A commit in which a person has merged goals of a result with the user's branch, resolving conflicts."""
 
     commit: str
     onto: str
@@ -36,7 +36,10 @@ class CarriedResolution(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CarriedChange(msgspec.Struct, frozen=True, kw_only=True):
-    """A kept change that a workspace lacks, with all that is needed to hand it to its author."""
+    """A change of a result that has to be redone in a new workspace, on the tip of the user's branch.
+
+    It has all that its author needs if git can't merge it, or if it fails the check there.
+    """
 
     workspace: str
     """The workspace that holds the change."""
@@ -80,7 +83,7 @@ class CarriedChange(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def goal_key(self) -> str:
-        """A name that the changes of one goal share."""
+        """The key of the change's goal: the id of the goal's first task, or else `WORKSPACE#CHANGE`."""
         if self.continues:
             return self.continues[-1]
         return f"{self.workspace}#{self.change}"

@@ -1,4 +1,7 @@
-"""The user's yes or no to changes of a workspace, from the moment that it is given."""
+"""Records which changes of a workspace the user has dropped, restored, or wants to apply first.
+
+A choice counts at once, also before the workspace's files reflect it.
+"""
 
 from collections.abc import Collection
 from enum import StrEnum
@@ -7,7 +10,7 @@ import msgspec
 
 
 class GoalChoice(StrEnum):
-    """What the user wants of some changes."""
+    """The user's decision on some changes of a result: drop them, restore them, or put them first."""
 
     DROP = "drop"
     RESTORE = "restore"
@@ -19,14 +22,17 @@ class GoalChoice(StrEnum):
 
 
 class Choices(msgspec.Struct, frozen=True, kw_only=True):
-    """The numbers of the changes for which the user's choice overrides the workspace's files."""
+    """The numbers of the changes that the user has dropped, restored or put first.
+
+    These choices apply even if the workspace's files don't reflect them yet.
+    """
 
     dropped: tuple[int, ...] = ()
     restored: tuple[int, ...] = ()
     first: tuple[int, ...] = ()
 
     def after(self, choice: GoalChoice, changes: Collection[int]) -> Choices:
-        """Return the choices with a further one, which replaces any earlier one for the same changes."""
+        """Return the choices with `choice` made for `changes`. It replaces earlier choices for them."""
         if choice is GoalChoice.FIRST:
             return msgspec.structs.replace(self, first=tuple(changes))
         dropped = set(self.dropped).difference(changes)

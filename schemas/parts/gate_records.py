@@ -33,7 +33,7 @@ class _Record(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class DirectoryCheck(_Record, frozen=True, kw_only=True):
-    """The check of one directory. The fields mean what those of a job mean."""
+    """The check of one directory of a repository. The fields mean the same as those of `JobSpec`."""
 
     directory: str = ""
     check: ProjectCheck = ""
@@ -46,7 +46,7 @@ class DirectoryCheck(_Record, frozen=True, kw_only=True):
 
     @property
     def setup(self) -> dict[str, Any]:
-        """The settings with which the check runs, by their names in a job or a gate."""
+        """The fields except `check` and `control`, by name. A job and a gate have the same fields."""
         fields = msgspec.structs.asdict(self)
         return {name: value for name, value in fields.items() if name not in ("check", "control")}
 
@@ -103,7 +103,7 @@ class GateConfigured(_Record, frozen=True, kw_only=True, tag_field="-type", tag=
 
 
 class Basis(StrEnum):
-    """The reason why a batch may land."""
+    """The reason why the gate lets a batch of proposals land, such as a passed check."""
 
     PASSED = "passed"
     NO_NEW_FAILURES = "no_new_failures"
@@ -115,7 +115,10 @@ class Basis(StrEnum):
 
 
 class Stamp(_Record, frozen=True, kw_only=True):
-    """A proposal's place in a batch. It lands only there, so the tree after the batch is the checked one."""
+    """The gate's permission for a proposal to land, at one position of a batch that was checked together.
+
+    The proposal lands only at that position, so the tree after the batch is the one that was checked.
+    """
 
     head: int
     """The change on which the batch was stacked."""
@@ -140,12 +143,15 @@ class Stamp(_Record, frozen=True, kw_only=True):
 
     @property
     def is_green(self) -> bool:
-        """Whether the tree after this proposal is the one that has passed the check."""
+        """Whether this is the last proposal of a batch that has passed, so that the tree is then green."""
         return self.position == self.size and self.basis is Basis.PASSED
 
 
 class CheckFailed(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CheckFailed"):
-    """Sends a queued proposal back, because it breaks the check. Ignored if the head has moved."""
+    """The gate sends a queued proposal back to its author, because the proposal breaks the check.
+
+    The record is ignored if another change has landed since `head`.
+    """
 
     head: int
     proposal: int
@@ -244,7 +250,11 @@ class CheckProgress(_Record, frozen=True, kw_only=True, tag_field="-type", tag="
 
 
 class CacheMisled(_Record, frozen=True, kw_only=True, tag_field="-type", tag="codeconvoy.CacheMisled"):
-    """A change has failed with caches and passed from scratch. Its job shows no such failure any more."""
+    """Records that a run with build caches was wrong: a change has failed it, and passed from scratch.
+
+    The job then no longer trusts caches, and shows no such failure. For the opposite case, see
+    `is_for_result`.
+    """
 
     job_id: str
     is_for_result: bool = False

@@ -9,7 +9,7 @@ from codeconvoy.schemas.job_spec import GroupSpec
 
 
 class TargetRequest(StrEnum):
-    """A user's request for a target. The next job serves it, unless it is `STOP` or `DROP`."""
+    """A user's request for a group's target. Except for `STOP` and `DROP`, its next job fulfils it."""
 
     NONE = "none"
     LOOK = "look"
@@ -32,7 +32,7 @@ class StartCause(StrEnum):
     AFRESH = "afresh"
     """Begin at the base, in a new workspace."""
     AFTER_MERGE = "after_merge"
-    """The same, without a request: a merge has left problems."""
+    """Like `AFRESH`, but without a user's request: a merge has left problems."""
     RETRY = "retry"
     INSTRUCT = "instruct"
     """Take a rule or a changed goal to the authors of finished work."""
@@ -44,7 +44,10 @@ class StartCause(StrEnum):
 
 
 class WantedVersion(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Identifies the job that a repeated command wants for a target. The highest number applies."""
+    """The version of a target's options, which rises when a repeated `convoy run --each` changes them.
+
+    Among the target's jobs, the highest `number` applies.
+    """
 
     number: int = 0
     """0 is the job as it was submitted."""
@@ -54,7 +57,10 @@ class WantedVersion(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
 
 
 class StatedCommand(msgspec.Struct, frozen=True, kw_only=True):
-    """A `convoy run --each`, without its targets and limits. The highest number applies."""
+    """The goal and the options of a group's `convoy run --each`, without its targets and limits.
+
+    Of several such records, the one with the highest `number` applies.
+    """
 
     number: int = 0
     options: dict[str, str] = {}
@@ -62,7 +68,7 @@ class StatedCommand(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FinishMark(msgspec.Struct, frozen=True, kw_only=True):
-    """Marks a job whose cost is in the totals of its group."""
+    """Marks a job whose cost was added to its group's totals, so that it is not counted twice."""
 
     number: int
     """The `GroupTotals.number` that has listed the job."""
@@ -75,7 +81,10 @@ class FinishMark(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class GroupTotals(msgspec.Struct, frozen=True, kw_only=True):
-    """The sums over a group's finished tickets and erased jobs. The highest number applies."""
+    """The cost of a group's finished tickets and erased jobs, and the number of these tickets by state.
+
+    Of several such records, the one with the highest `number` applies.
+    """
 
     number: int = 0
     spent: Amounts = Amounts()
@@ -89,7 +98,10 @@ class GroupTotals(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class UnusableTargets(msgspec.Struct, frozen=True, kw_only=True):
-    """The targets for which a command could submit no job. The highest number applies."""
+    """The targets of a group for which a command could submit no job, with the reasons.
+
+    Of several such records, the one with the highest `number` applies.
+    """
 
     number: int = 0
     reasons: dict[str, str] = {}

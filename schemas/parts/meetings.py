@@ -10,7 +10,7 @@ _MORE = " (like further functions, which are not listed)"
 
 
 class Meeting(msgspec.Struct, frozen=True, kw_only=True):
-    """A goal and other work have changed one function, and no agent has seen both versions."""
+    """A function that both a goal and other work have changed, although no agent has seen both versions."""
 
     path: str
     function: str

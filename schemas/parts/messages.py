@@ -17,7 +17,10 @@ MAX_QUESTIONS = 3
 
 
 class ReviewComment(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A comment on a goal, or on a line of its diff. One from a forge stays there, and has only a number."""
+    """A reviewer's comment on a goal, or on a line of its diff.
+
+    For a comment on a forge, this record has only the number. The text stays on the forge.
+    """
 
     number: int = 0
     """The number under which the agent answers the comment; 0 until it is sent."""
@@ -50,7 +53,10 @@ class ReviewComment(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 def comment_label(number: int) -> str:
-    """Return the line above a comment. It is no answer's label, as a program may print its prompt."""
+    """Return the line above a review comment in an agent's prompt, such as `(Comment 2)`.
+
+    It must not look like the label of an answer, since an agent's program may print its prompt.
+    """
     return f"(Comment {number})\n"
 
 
@@ -92,7 +98,10 @@ class UserMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
     @property
     def title_text(self) -> str:
-        """The source of a title. It begins with the user's words, not with a label or a place."""
+        """The text from which a title for this message is derived.
+
+        For a review, that is the first comment's own text, without its label or its file and line.
+        """
         if not self.comments:
             return self.text
         first = self.comments[0]
@@ -114,12 +123,12 @@ class UserMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 def new_rule(text: str, by: str = "") -> UserMessage:
-    """Return a rule for all agents. It gets its number from each task that takes it."""
+    """Return a user's rule for all agents as a message. Its number is 0 until a task takes it."""
     return UserMessage(number=0, text=text, by=by, is_rule=True)
 
 
 class TaskAnswer(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The answer of a task, for a task that needs it."""
+    """The last message of a finished task's agent, as it is passed to the tasks that need that task."""
 
     task: str
     """The `id` of the task that has answered."""

@@ -34,7 +34,7 @@ class TurnReason(StrEnum):
 
 
 class TurnCause(msgspec.Struct, frozen=True):
-    """The reason for a turn, with the files in which the agent has met others."""
+    """The reason for an agent's turn, with the files in which its edits have conflicted with others."""
 
     reason: TurnReason
     paths: tuple[str, ...] = ()

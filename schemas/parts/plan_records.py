@@ -72,7 +72,7 @@ class StepStatus(_Record, frozen=True, kw_only=True):
 
 
 class CheckState(_Record, frozen=True, kw_only=True):
-    """A run of the check that the planner has to know."""
+    """The outcome and the output of a run of the check, as a planner is shown them."""
 
     passed: bool
     output: str = ""
@@ -132,12 +132,12 @@ class PlanVerdict(_Record, frozen=True, kw_only=True):
 
     @property
     def gap(self) -> str:
-        """The part of the job's reason that names what is missing."""
+        """The phrase for the job's final reason: `the request is not met`, with what is missing."""
         return f"the request is not met: {self.missing}"
 
 
 class EarlierPlan(_Record, frozen=True, kw_only=True):
-    """The planner of the job that a retry continues."""
+    """The planner and the settled steps of an earlier job's plan, which a retry continues."""
 
     planner: str
     continues: tuple[str, ...] = ()

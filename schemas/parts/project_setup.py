@@ -25,7 +25,10 @@ class ProjectSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
 
 
 class SetupRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What detection has found. The agent starts only if neither that nor an earlier setup works."""
+    """A request to find a project's settings, such as its check, with the settings detected so far.
+
+    An agent starts only if neither the detected settings nor those of an earlier setup work.
+    """
 
     detected: ProjectSettings = ProjectSettings()
     shortfall: str = ""
@@ -36,7 +39,10 @@ class SetupRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     """Set in a linked worktree, which shares the kept settings of the main one."""
 
     def known_to_author(self, written: ProjectSettings) -> tuple[ProjectSettings | None, ...]:
-        """Return the settings that would tell the agent which has answered this request nothing new."""
+        """Return the settings that the agent had already seen when it answered this request with `written`.
+
+        If a user later wants one of these replaced, the agent's answer can be reused.
+        """
         services = self.detected.services | written.services  # `convoy init --force` keeps them
         detected_again = msgspec.structs.replace(self.detected, services=services)
         return self.replaced, self.detected, detected_again
@@ -64,7 +70,7 @@ class CheckWrites(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ProjectSetup(msgspec.Struct, frozen=True, kw_only=True):
-    """Settings, and what their trial has shown."""
+    """The settings that were found for a project, with the results of their trial run."""
 
     settings: ProjectSettings
     counts: CheckCounts | None = None

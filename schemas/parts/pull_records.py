@@ -1,4 +1,7 @@
-"""What is wanted for a pull request, and what was seen of it. Both are facts on the logs of its jobs."""
+"""The records about a pull request: users' requests, and what the fleet has seen on the forge.
+
+They are stored as facts on the logs of the pull request's jobs.
+"""
 
 from enum import StrEnum
 
@@ -23,7 +26,10 @@ class _PullRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
 
 class Upkeep(_PullRecord, frozen=True, kw_only=True):
-    """A request that the fleet look after a pull request, with its limits."""
+    """A request that the fleet look after a pull request, with limits on its cost and its number of jobs.
+
+    The fleet then merges the base into the pull request, and has red checks and comments fixed.
+    """
 
     id: str
     by: str = ""
@@ -61,7 +67,7 @@ class CiOutcome(StrEnum):
 
 
 class CiEvidence(StrEnum):
-    """The strongest sign that CI may still report on a head that has no checks."""
+    """The strongest sign that a repository has CI, which may still report on a commit without checks."""
 
     NONE = "none"
     FILES = "files"
@@ -130,11 +136,11 @@ class Retest(_PullRecord, frozen=True, kw_only=True):
         return (self.head, self.base, self.ahead) == (head, base, ahead)
 
     def continues(self, other: Retest) -> bool:
-        """Return whether this is the same run as the other one, under the commits that now give its tree."""
+        """Return whether this retest shares the run of `other`, because their commits give the same tree."""
         return bool(self.subject) and (self.subject, self.asked_at) == (other.subject, other.asked_at)
 
     def awaits(self, other: Retest) -> bool:
-        """Return whether this retest lacks a verdict, and that of the other one would do."""
+        """Return whether this retest is pending, and `other` tests the same, so that its verdict applies."""
         if self.outcome is not RetestOutcome.PENDING:
             return False
         if self.subject and other.subject:
@@ -266,7 +272,7 @@ class PullStage(StrEnum):
 
 
 class PullMemory(_PullRecord, frozen=True, kw_only=True):
-    """What the fleet has done or seen earlier, and can't read from the forge again."""
+    """What the fleet has done or seen on a pull request earlier, and can't read from the forge again."""
 
     head: str = ""
     """The latest head that was seen. The next five fields are about it."""
@@ -375,5 +381,5 @@ class PullReport(_PullRecord, frozen=True, kw_only=True):
     is_without_ci: bool = False
 
     def explain(self, audience: Audience) -> str:
-        """Return the `detail`, with commands that its readers can give."""
+        """Return the report's `detail`, with its commands spelled for `audience`: a terminal or a forge."""
         return audience.explain(self.reason, self.remedies) if self.remedies else self.detail

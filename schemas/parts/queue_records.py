@@ -21,7 +21,7 @@ class PullAcceptance(_QueueRecord, frozen=True, kw_only=True):
 
 
 class MergeWish(_QueueRecord, frozen=True, kw_only=True):
-    """A run of `convoy pr merge`."""
+    """A running `convoy pr merge`, which asks the merge queue to merge a pull request."""
 
     acceptance: PullAcceptance
     base: str
@@ -45,7 +45,10 @@ class RefusalKind(StrEnum):
 
 
 class MergeAttempt(_QueueRecord, frozen=True, kw_only=True):
-    """The fleet's requests to merge or enqueue the present head, since its latest acceptance."""
+    """The fleet's tries to have the forge merge or enqueue a pull request, with the forge's refusal, if any.
+
+    It covers the present head, since its latest acceptance.
+    """
 
     first_at: int
     last_at: int
@@ -74,7 +77,7 @@ class QueuedHead(_QueueRecord, frozen=True, kw_only=True):
 
 
 class QueueNeed(StrEnum):
-    """What a pull request would do at the front of its queue."""
+    """What a pull request needs from the merge queue next: a test, an update, its merge, or nothing."""
 
     NOTHING = "nothing"
     """It waits for a person, an agent or CI."""
@@ -87,7 +90,7 @@ class QueueNeed(StrEnum):
 
 
 class PullEntry(_QueueRecord, frozen=True, kw_only=True):
-    """All that the queue knows of a pull request. A time is 0 if its event does not apply."""
+    """A pull request's entry in the merge queue of its base. A time is 0 if its event does not apply."""
 
     number: int
     base: str = ""

@@ -142,7 +142,7 @@ class InSeveralRounds(_Coded, frozen=True, tag="in_several_rounds"):
 
 
 class TakenOver(_Coded, frozen=True, tag="taken_over"):
-    """The job's `escalate` role gets a task at which another role has failed."""
+    """The feedback for the job's `escalate` role, which takes over a task that another role has failed."""
 
     failed_role: str
     reason: Reason
@@ -182,7 +182,7 @@ Reason = CodedReason | str
 
 
 def as_feedback(reason: Reason) -> str:
-    """Return a reason as its task's agent gets it."""
+    """Return the reason why a round has not landed, in the words that the task's agent gets as feedback."""
     match reason:
         case Conflicts():
             return reason.reason
@@ -195,7 +195,7 @@ def as_feedback(reason: Reason) -> str:
 
 
 def last_cause(reason: Reason) -> str:
-    """Return a reason in full, without the count of rounds."""
+    """Return the long form of a reason, without the prefix `in N rounds:`."""
     return str(reason.reason if isinstance(reason, InSeveralRounds) else reason)
 
 

@@ -93,7 +93,7 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """Work that the plan's goal needs and that no step covers, as found by the agent of a step."""
 
     def followed_by(self, later: AgentReport) -> AgentReport:
-        """Add a later report, and keep the texts of both."""
+        """Return this report combined with the agent's `later` one. The texts of both are kept."""
         return AgentReport(
             did=_continued(self.did, later.did),
             tested=_continued(self.tested, later.tested),
@@ -110,13 +110,16 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
         )
 
     def without(self, resolved: Collection[str]) -> AgentReport:
-        """Remove these caveats and notes."""
+        """Return the report without the caveats and notes in `resolved`."""
         caveats = tuple(caveat for caveat in self.caveats if caveat not in resolved)
         notes = tuple(note for note in self.notes if note not in resolved)
         return msgspec.structs.replace(self, caveats=caveats, notes=notes)
 
     def for_record(self, clean: Callable[[str], str]) -> AgentReport:
-        """Clean the texts, and only then cut them: half of a secret would not be recognized."""
+        """Return the report with secrets removed by `clean`, and with its texts cut to fit into a record.
+
+        The texts are cleaned first, since half of a secret would not be recognized.
+        """
         return AgentReport(
             did=both_ends(clean(self.did), MAX_TEXT_CHARS),
             tested=both_ends(clean(self.tested), MAX_TEXT_CHARS),
@@ -134,7 +137,7 @@ class AgentReport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
     @property
     def rows(self) -> list[tuple[str, str]]:
-        """Each current text with its label, the caveats first."""
+        """The report's texts for display, each with a label such as `caveat` or `did`, the caveats first."""
         rows = [("outcome", INCOMPLETE)] if self.is_incomplete else []
         rows += [("caveat", caveat) for caveat in self.caveats]
         rows += [("further work", work) for work in self.further_work]

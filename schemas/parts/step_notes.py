@@ -1,4 +1,4 @@
-"""What the steps of a plan share: the messages of users to one step, and the notes of agents."""
+"""The texts that one step of a plan passes to the other steps: users' messages, and its agent's notes."""
 
 import msgspec
 

@@ -4,7 +4,10 @@ import msgspec
 
 
 class IssueReading(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, order=True):
-    """The parts of an issue that its agent has got. A later reading is greater, and replaces the others."""
+    """The parts of an issue, such as its text and its comments, that were passed to the ticket's agent.
+
+    Readings are ordered: a later one compares as greater, and replaces the earlier ones.
+    """
 
     event: int = 0
     """The `TicketIssue.event` of the agent's goal."""
@@ -28,7 +31,10 @@ class IssueReading(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 class IssueProgress(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """How far the intake has followed an issue. Each number only rises, so the order of facts is free."""
+    """The last label event and the last comment of an issue that `convoy tickets` has handled.
+
+    Each number only rises, so facts with this record may arrive in any order.
+    """
 
     event: int = 0
     """The id of the last addition of the label that has had its effect."""

@@ -31,14 +31,14 @@ class AdvisedCommand(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Remedy(msgspec.Struct, frozen=True):
-    """A command, and the words that lead up to it."""
+    """A command that a user is advised to run, with the words before it, such as `To continue`."""
 
     purpose: str
     command: AdvisedCommand
 
 
 class Medium(Enum):
-    """Where people give their commands."""
+    """Where people type the commands that they are advised: a terminal, `convoy container`, or a forge."""
 
     TERMINAL = auto()
     CONTAINER = auto()
@@ -47,7 +47,7 @@ class Medium(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Audience:
-    """The people who read a command."""
+    """The people who read an advised command. They decide how it is spelled."""
 
     medium: Medium
     owner: str = ""
@@ -69,7 +69,7 @@ class Audience:
         return f"the fleet's operator has to run `{line}`"
 
     def explain(self, reason: str, remedies: Iterable[Remedy]) -> str:
-        """Return a reason, and a sentence for each of its remedies."""
+        """Return `reason`, followed by a sentence such as `To continue: convoy retry JOB` for each remedy."""
         for remedy in remedies:
             reason = f"{reason.removesuffix('.')}. {remedy.purpose}: {self.write(remedy.command)}"
         return reason
@@ -80,7 +80,7 @@ FORGE = Audience(Medium.FORGE)
 
 
 def qualify_group(owner: str, name: str) -> str:
-    """Return the name under which any user finds a group."""
+    """Return `OWNER/NAME`, the name by which any user can refer to a group."""
     return f"{owner}/{name}" if owner else name
 
 

@@ -29,6 +29,10 @@ class Verb(StrEnum):
 
 
 def select_outsiders(doubts: Iterable[str]) -> dict[str, str]:
-    """Return the doubts that get an answer, each by an id. A doubt names its user, who thus gets only one."""
+    """Choose which untrusted users get an answer to their `/convoy` commands: at most the first three.
+
+    Each of the `doubts` is the reason why a user is not trusted. It names that user, so each user gets only
+    one answer. The result has these reasons by a hash.
+    """
     first = list(dict.fromkeys(doubts))[:MAX_ANSWERED_OUTSIDERS]
     return {ids.sha256(doubt.encode())[:12]: doubt for doubt in first}

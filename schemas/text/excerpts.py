@@ -47,7 +47,7 @@ def first_lines(text: str, limit: int) -> str:
 
 
 def last_words(text: str, limit: int) -> str:
-    """Return `last_lines` for a message to a user: a cut is marked, and splits no ordinary word."""
+    """Return the end of a text for a user, within `limit`. `…` marks a cut, which splits no short word."""
     if len(text) <= limit:
         return text
     end = last_lines(text, limit - 1)

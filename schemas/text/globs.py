@@ -93,7 +93,10 @@ def from_top(glob: str, folder: str) -> str:
 
 
 def from_directory(glob: str, directory: str) -> str:
-    """Return `from_top` of a glob that may begin with `../`. One that leaves the repository keeps a `..`."""
+    """Convert a glob that is relative to `directory` into one relative to the repository's top.
+
+    The glob may begin with `../`. If it leaves the repository, the result still contains `..`.
+    """
     while directory and glob.lstrip("/").startswith("../"):
         glob = glob.lstrip("/").removeprefix("..")
         directory = posixpath.dirname(directory)

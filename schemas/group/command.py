@@ -103,7 +103,7 @@ def check_difference(before: Mapping[str, str], now: Mapping[str, str]) -> None:
 
     `before` and `now` are the options of the two commands, by flag.
     """
-    remedy = "Nothing was changed. Repeat it as it was, or choose another --name"
+    remedy = "Nothing was changed. Use the option as before, or start a new group with another --name"
     for flag in _flags(InGroup.PERMANENT):
         if flag in before and flag not in now:
             raise BadInput(flag, "it is missing, and the group's work has begun with it", remedy)

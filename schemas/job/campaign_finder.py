@@ -66,8 +66,8 @@ def campaign_warnings(spec: JobSpec) -> list[str]:
     if spec.check:
         shared = set(_TYPE_CHECKER.findall(spec.until)) & set(_TYPE_CHECKER.findall(shell_line(spec.check)))
         return [
-            f"the check also runs {tool}, so a true type is sent back if it reveals errors there, until its "
-            f"agent has fixed them all. Leave {tool} out of the check (--check), and they become new tasks"
+            f"the check also runs {tool}, so a correct annotation is sent back until its agent has fixed all "
+            f"errors that it reveals. Leave {tool} out of --check, and those errors become new tasks"
             for tool in sorted(shared)
         ]
     return [

@@ -54,7 +54,7 @@ class JobOptions(TypedDict, total=False):
         str | None,
         Option(
             Panel.AGENTS,
-            "Make the change with this shell command. An agent only does what it leaves.",
+            "Make the change with this shell command. An agent then does only what is left to do.",
             metavar="COMMAND",
             field="script",
             in_group=InGroup.FIXED,
@@ -98,7 +98,8 @@ class JobOptions(TypedDict, total=False):
         str | None,
         Option(
             Panel.AGENTS,
-            "The time limit of one attempt at a goal. If set, a check gets two thirds. Default of `run`: 1h.",
+            "The time limit of one attempt at a goal. If set, a check may take two thirds of it. "
+            "Default of `run`: 1h.",
             metavar="DURATION",
             field="task_deadline_seconds",
             convert=duration_seconds,
@@ -336,7 +337,7 @@ class JobOptions(TypedDict, total=False):
         Sequence[str] | None,
         Option(
             Panel.PULL_REQUEST,
-            "Let agents read this user's text, although the user has no write access.",
+            "Let agents read this user's issues and comments, although the user has no write access.",
             metavar="LOGIN",
             field="pull_request.ci.trust",
             convert=distinct_names,
@@ -393,7 +394,10 @@ class JobOptions(TypedDict, total=False):
     pr_body: Annotated[
         str,
         Option(
-            Panel.PULL_REQUEST, "Markdown for the top of its text.", metavar="TEXT", field="pull_request.body"
+            Panel.PULL_REQUEST,
+            "Markdown for the top of the pull request's description.",
+            metavar="TEXT",
+            field="pull_request.body",
         ),
     ]
     pr_label: Annotated[
@@ -444,7 +448,7 @@ class JobOptions(TypedDict, total=False):
         Sequence[str] | None,
         Option(
             Panel.PULL_REQUEST,
-            "Make CI the last check, and require this check of it. May be repeated.",
+            "Wait until the CI check with this name has passed. Implies --ci. May be repeated.",
             metavar="NAME",
             field="pull_request.ci.checks",
             convert=ci_check_names,

@@ -31,7 +31,7 @@ def quota_of(
     is_groundwork: bool = False,
     earlier_lists: tuple[int, ...] = (),
 ) -> Quota | None:
-    """Return what a job's finder requires of a change; None if the job has none."""
+    """Return the rules by which the gate judges a change with a campaign's finder; None without a finder."""
     finder = finder_of(spec)
     if not finder.command:
         return None
@@ -51,7 +51,7 @@ def is_plain_search(finder: str) -> bool:
 
 
 def repairs_check(spec: JobSpec) -> bool:
-    """Return whether the check runs the finder or its tool, and so is expected to fail at first."""
+    """Return whether a job's check runs the finder or its tool, and so is expected to fail at first."""
     finder = finder_of(spec).command
     check = shell_line(spec.check)
     if finder and finder in check:
@@ -66,8 +66,8 @@ def campaign_warnings(spec: JobSpec) -> list[str]:
     if spec.check:
         shared = set(_TYPE_CHECKER.findall(spec.until)) & set(_TYPE_CHECKER.findall(shell_line(spec.check)))
         return [
-            f"the check also runs {tool}, so a true type is sent back if it reveals errors there, until its "
-            f"agent has fixed them all. Leave {tool} out of the check (--check), and they become new tasks"
+            f"the check also runs {tool}, so a correct annotation is sent back until its agent has fixed all "
+            f"errors that it reveals. Leave {tool} out of --check, and those errors become new tasks"
             for tool in sorted(shared)
         ]
     return [

@@ -1,5 +1,6 @@
-"""The runtime of every process: the Kafka bus, the Redis store, the engines and the projection.
+"""The code that every process runs on: the clients of Kafka and Redis, and the loops that consume topics.
 
-An `engine` consumes a topic of the `bus`, and a fold keeps its states in the `store`. `projection` has the
-folds whose states other processes read.
+`bus` reads and writes Kafka topics. `engine` has the two consumer loops: one runs tasks, and one folds a
+topic's records into states. `store` keeps those states in Redis. `projection` lays out and reads the states
+of workspaces and jobs that all processes share.
 """

@@ -1,7 +1,7 @@
-"""Records of the dead-letters topic, and the marks by which operators skip a record.
+"""Builds and reads the records of the dead-letters topic: dead letters, and the marks of `convoy dlq skip`.
 
-Key and value are the original bytes. Headers hold the origin and the reason, in plain
-text for any tool, and again as an Avro record for codeconvoy.
+A dead letter is a copy of a record that a consumer could not handle, with the same key and value. Its headers
+hold the origin and the reason, in plain text for any tool, and again as an Avro record for codeconvoy.
 """
 
 from collections.abc import AsyncIterator, Sequence
@@ -19,7 +19,10 @@ SCAN_BATCH = 1_000
 def dead_letter(
     codec: Codec, topic: str, record: Record, reason: str, detail: str, attempts: int, service: str, now: int
 ) -> Outgoing:
-    """Return the dead letter of a record. `detail` is cut to 2,000 characters, and may hold surrogates."""
+    """Return a copy of a record for the dead-letters `topic`, with its origin and the `reason` in headers.
+
+    `detail` may hold surrogates, which are replaced. It is cut to 2,000 characters.
+    """
     letter = DeadLetter(
         topic=record.topic,
         partition=record.partition,
@@ -42,13 +45,16 @@ def dead_letter(
 
 
 def skip_mark(dead_letters: str, topic: str, partition: int, offset: int) -> Outgoing:
-    """Return the mark that `convoy dlq skip` appends."""
+    """Return the record that `convoy dlq skip` writes, so that consumers skip one offset of a partition."""
     point = f"{topic}/{partition}/{offset}"
     return Outgoing(dead_letters, point, b"", {SKIP: point.encode()})
 
 
 class SkipMarks:
-    """The records that operators have skipped. Each call reads only the marks that are new."""
+    """Reads from the dead-letters topic which records operators have skipped with `convoy dlq skip`.
+
+    Each call of `read` continues where the last call ended.
+    """
 
     def __init__(self, bus: Bus, dead_letters: str) -> None:
         self._bus = bus

@@ -1,8 +1,12 @@
-"""The marks of `convoy forget` and `prune`, by which readers pass over records as if Kafka had deleted them.
+"""The markers with which `convoy forget` and `convoy prune` hide old records from all readers.
 
-A mark on the forgotten log itself would come too late: a fold would first run the old job again. So marks are
-on the dead-letters topic, which every process may read, and a fold reads them before its first record. They
-cover only earlier records, so a workspace's name and a submission's key can be used again.
+A mark is a record on the dead-letters topic that names a topic, some keys and the current end offsets.
+Readers skip the earlier records of those keys, as if Kafka had deleted them. Later records are not hidden, so
+a workspace's name and a submission's key can be used again.
+
+A mark at the end of the affected topic would come too late: a consumer that reads from the beginning would
+first run the old job again. Every process may read the dead-letters topic, and a fold reads the marks before
+its first record.
 """
 
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
@@ -30,7 +34,10 @@ Ends = Mapping[str, Mapping[int, int]]
 
 
 class ForgetMark(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Names the records of some keys on one topic. On `events`, a workspace stands for all its files."""
+    """A marker of `convoy forget` or `prune` that hides the records of `keys` on `topic` before `ends`.
+
+    On the `events` topic, the name of a workspace stands for the keys of all its files.
+    """
 
     topic: str
     keys: Sequence[str]
@@ -75,7 +82,7 @@ def _latest(first: Ends, second: Ends) -> Ends:
 
 
 class MarkedKeys:
-    """The keys that marks name, each with the ends of its latest mark."""
+    """The record keys that `convoy forget` has marked, each with the offsets before which the marks apply."""
 
     def __init__(self) -> None:
         self._ends: dict[tuple[str, str], Ends] = {}
@@ -104,7 +111,11 @@ class MarkedKeys:
         return bool(self._ends) and is_before(record, self.ends_of(record.topic, record.key))
 
     def remaining(self, cause: Record, outputs: Sequence[Outgoing]) -> Sequence[Outgoing]:
-        """Return a record's outputs, without those that would bring marked work back."""
+        """Return the outputs of the record `cause`, without those that would bring forgotten work back.
+
+        If `cause` itself is marked, no output remains. Otherwise an output is dropped if its key was marked
+        after `cause` was written.
+        """
         if not self._ends:
             return outputs
         if self.covers(cause):
@@ -113,7 +124,7 @@ class MarkedKeys:
 
 
 class ForgetMarks:
-    """The marks that one reader knows."""
+    """The markers of `convoy forget` and `prune` that one consumer has read from the dead-letters topic."""
 
     def __init__(self, dead_letters: str) -> None:
         self.at = partition_of_marks(dead_letters)
@@ -130,7 +141,7 @@ class ForgetMarks:
     async def read_up_to(
         self, end: int, read: Callable[[TopicPartition, int, int], AsyncIterator[Record]]
     ) -> None:
-        """Add the marks that are new since the last call."""
+        """Read the dead-letters topic from the last position up to the offset `end`, and add its marks."""
         if self._position < end:
             async for record in read(self.at, self._position, end):
                 if mark := mark_in(record):

@@ -1,8 +1,8 @@
 """The bus: consumers, producers and readers of topics. Kafka provides them, and so does the tests' fake.
 
 One contract suite (`tests/contract`) runs on both. All calls are coroutines of one event loop;
-the Kafka bus keeps its Consumer on one thread of its own, since confluent-kafka gates calls from
-others.
+the Kafka bus keeps its Consumer on one thread of its own, since confluent-kafka restricts calls from
+other threads.
 """
 
 from collections.abc import Mapping, Sequence
@@ -119,9 +119,9 @@ class Consumer(Protocol):
         """Commit offsets of partitions that are assigned to this member.
 
         Raises:
-            Fenced: one of them is not, or the group has moved on: the next poll brings what has changed.
+            Fenced: a partition is not assigned any more, or the group has rebalanced. Poll to catch up.
             Unavailable: the broker did not answer; the offsets may be committed.
-            TooLarge: the metadata of one is over its cap.
+            TooLarge: an offset's metadata is too long.
         """
         ...
 
@@ -137,7 +137,7 @@ class Consumer(Protocol):
     async def resume(self, partitions: Sequence[TopicPartition]) -> None: ...
 
     async def close(self) -> None:
-        """Leave the group (`revoked` is called for what is still assigned)."""
+        """Leave the consumer group. The listener's `revoked` is called for the partitions still assigned."""
         ...
 
 
@@ -161,7 +161,7 @@ class Producer(Protocol):
 
 
 class Reader(Protocol):
-    """Reads partitions without a group: audits, time travel, watches.
+    """Reads partitions at given offsets, without joining a consumer group and without committing.
 
     A request for offsets raises `Unavailable` if the broker can't be reached. `read` raises `BusError` if its
     offset is not on the log (any more).
@@ -188,8 +188,10 @@ class Reader(Protocol):
         ...
 
     async def position(self, partition: TopicPartition) -> int:
-        """Return the next offset after what `read` has passed, offsets without a record included (0 before
-        any read)."""
+        """Return the offset after the last one that `read` has passed in a partition; 0 before any read.
+
+        Offsets that hold no record, such as transaction markers, count as passed too.
+        """
         ...
 
     async def close(self) -> None: ...
@@ -202,7 +204,7 @@ class Reader(Protocol):
 
 
 class Bus(Protocol):
-    """Makes the clients of one broker."""
+    """Creates the consumers, producers, readers and topics of one Kafka cluster, or of the tests' fake."""
 
     def consumer(
         self,
@@ -214,9 +216,9 @@ class Bus(Protocol):
     ) -> Consumer:
         """Create a member of `group` that subscribes to the topics.
 
-        If it loses its partitions since no broker can be reached, it calls `lost` at once. With
-        `outlasts_outages`, only once it is in the group again, and only for those that it does not get back
-        as they were.
+        If the member loses its partitions because no broker can be reached, it calls `listener.lost` at once.
+        With `outlasts_outages`, it first waits until it has rejoined the group. Then it calls `lost` only for
+        partitions that it did not get back, or whose committed offsets another member has changed.
         """
         ...
 

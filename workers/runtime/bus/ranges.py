@@ -24,7 +24,7 @@ async def read_range(
     """Yield the records of a partition with start <= offset < end, in order.
 
     Raises:
-        Unavailable: the log does not go on before `end`: another program has a transaction open, or
+        Unavailable: reading has stalled before `end`, because another program has a transaction open, or
             records were deleted.
     """
     low, _ = await reader.watermarks(at)

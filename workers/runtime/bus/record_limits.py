@@ -1,4 +1,7 @@
-"""The size limits of records and commits, which a bus checks before sending. The codec's are stricter."""
+"""Checks the sizes of records and of commit metadata before they are sent to Kafka.
+
+The limits that the codec applies when it encodes a value are stricter.
+"""
 
 from collections.abc import Mapping, Sequence
 
@@ -14,8 +17,7 @@ _BATCH_OVERHEAD = 512
 
 
 def key_bytes(key: str) -> bytes:
-    """Return a key as it is on the log. A key that was not UTF-8 when it was read comes back byte for
-    byte."""
+    """Encode a record's key for Kafka. This reverses `key_text` exactly, even for a key that is not UTF-8."""
     return key.encode("utf-8", "surrogateescape")
 
 

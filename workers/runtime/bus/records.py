@@ -1,4 +1,4 @@
-"""Converts between values and the records of a log, each under its own key.
+"""Decodes Kafka records into typed values, and builds the records of tasks and of facts about jobs.
 
 A log's records are folded under their keys. A record whose value names a different workspace, file or job
 than its key would be folded into the wrong state, so it is treated as undecodable.
@@ -32,7 +32,7 @@ def decoded[R: (ProposalRecord, StoredResult, Event, JobFact)](
     """Return the typed value of a record.
 
     Raises:
-        Undecodable: its bytes are not one record of this kind, or it has another's key.
+        Undecodable: its bytes are not one record of this kind, or its key does not match its value.
     """
     value = codec.decode(record.value, kind)
     own = key_of(value)
@@ -52,7 +52,10 @@ def outgoing_task(
     pool: str = "",
     ordinal: int = 0,
 ) -> Outgoing:
-    """Return the record that puts a task on its queue, with the headers that decide its place."""
+    """Return the Kafka record that queues a task on the topic of its role and pool.
+
+    Its headers hold the priority, owner, job and `ordinal`, by which a worker chooses the next task to start.
+    """
     value = codec.encode(task)
     headers = {PRIORITY_HEADER: task.priority, OWNER_HEADER: task.owner, JOB_HEADER: task.job_id}
     headers[ORDINAL_HEADER] = ordinal
@@ -62,7 +65,7 @@ def outgoing_task(
 
 @dataclass(frozen=True, slots=True)
 class FactRecords:
-    """Builds the records of the log of jobs in the name of one source."""
+    """Builds records for the `jobs` topic. Each holds a `JobFact` that names `source` as its writer."""
 
     encode: Callable[[JobFact], bytes]
     topic: str
@@ -95,7 +98,7 @@ class ReadAhead[R: (ProposalRecord, StoredResult, Event, JobFact)]:
                 yield value
 
     def take(self, record: Record) -> R:
-        """Return the value of a record, and forget it.
+        """Return a record's decoded value, from the cache if `peek` has decoded it, and remove it from there.
 
         Raises:
             Undecodable: as for `decoded`.

@@ -1,4 +1,4 @@
-"""Trace context in the headers of records (W3C), and the spans of a process.
+"""Passes W3C trace contexts on in the headers of Kafka records, and records OpenTelemetry spans.
 
 The W3C trace context travels with every record: the outputs of a record belong to its trace. Work that
 takes time (a task, a model call, a merge, a write) gets a span, which is the parent of its outputs. Without
@@ -44,7 +44,7 @@ def context_in(headers: Headers) -> Headers:
 
 
 def carried(outputs: Sequence[Outgoing], context: Headers) -> Sequence[Outgoing]:
-    """Return the outputs with this trace context added to those that have none."""
+    """Add the trace headers in `context` to each outgoing record that has no `traceparent` header yet."""
     if not context:
         return outputs
     return [
@@ -54,7 +54,7 @@ def carried(outputs: Sequence[Outgoing], context: Headers) -> Sequence[Outgoing]
 
 
 def trace_of(context: Headers) -> bytes:
-    """Return the trace id (in hexadecimal) of a result of `context_in`; empty if that is empty."""
+    """Return the hexadecimal trace id in a record's `traceparent` header; empty without that header."""
     return context.get(TRACEPARENT, b"")[3:35]
 
 

@@ -1,9 +1,12 @@
-"""Archived states: the offsets of their records are stored, and the same fold restores them.
+"""Defines how idle states are archived to save memory in Redis, and restores them from Kafka.
+
+Archiving deletes most fields of a state, such as an old job, and keeps the offsets of its records. Folding
+those records again restores the state. The offsets are in one of two fields:
 
     !at:KEY     the offsets of a state whose fields are in the hash
     ~a:KEY      the offsets of a state when it was last archived, with the fields that it keeps
 
-If both exist, the first one counts.
+If both fields exist, the state is not archived.
 
 A state of ordinary size also keeps its final row: the fields that a list of jobs reads. The row holds no
 formatted text, since a goal's standing changes with the user's branch and with later jobs.
@@ -39,33 +42,42 @@ ReadRange = Callable[[TopicPartition, int, int], AsyncIterator[Record]]
 
 
 class ArchivingFold[S](FoldConsumer[S]):
-    """A fold whose idle states are archived. A state must depend only on the records of its key."""
+    """A fold whose idle states are removed from Redis, and folded again from Kafka when they are needed.
+
+    So a state must depend only on the records of its own key.
+    """
 
     partitions: int
 
     @property
     def idle_states(self) -> int:
-        """The number of idle states that stay in each partition, the latest ones."""
+        """The number of idle states per partition that are not archived. The most recently used ones stay."""
         return max(MIN_IDLE_STATES, IDLE_STATES // self.partitions)
 
     @abstractmethod
     def key_of(self, field: str) -> str | None:
-        """Return the key of the state that a field of the hash is part of; None if it is part of none."""
+        """Return the record key (such as a job's id) whose state a Redis field belongs to, or None."""
 
     @abstractmethod
     def shows_open_work(self, field: str, value: bytes, age: int) -> bool:
-        """Return whether this field keeps its state in Redis, `age` offsets after the state's last record."""
+        """Return whether a Redis field shows unfinished work, so that its state must not be archived.
+
+        `age` is the number of offsets by which the partition has advanced since the state's last record.
+        """
 
     def archives(self, key: str) -> bool:
-        """Return whether a state may be archived. Otherwise its offsets are not stored either."""
+        """Return whether the state of this key may ever be archived. If not, its offsets are not tracked."""
         return True
 
     def is_kept(self, field: str) -> bool:
-        """Return whether a field of an archived state can be read without the log."""
+        """Return whether a field stays in Redis when its state is archived, so that reads need no replay."""
         return False
 
     def is_in_row(self, field: str) -> bool:
-        """Return whether a field is part of the final row, which is kept unless it is too large."""
+        """Return whether a list of jobs needs this field of an archived state.
+
+        These fields, the state's final row, stay in Redis unless together they exceed `MAX_ROW_BYTES`.
+        """
         return False
 
     def keeps(self, field: str, *, has_row: bool) -> bool:
@@ -129,7 +141,10 @@ class Replayed(NamedTuple):
 async def replay[S](
     fold: FoldConsumer[S], read: ReadRange, partition: int, wanted: Mapping[str, KeyOffsets]
 ) -> dict[str, Replayed]:
-    """Fold the records of some keys again, without outputs, and return the fields of each state."""
+    """Restore archived states: fold the records at the `wanted` offsets again, and discard the outputs.
+
+    Return each key's Redis fields, and whether Kafka still had all its records.
+    """
     at = TopicPartition(fold.topic, partition)
     states = {key: fold.empty(key) for key in wanted}
     counts = Counter[str]()
@@ -152,9 +167,10 @@ async def replay[S](
 def differing_fields(
     fold: FoldConsumer[Any], first: Mapping[str, bytes], other: Mapping[str, bytes]
 ) -> list[str]:
-    """Return the fields in which two copies of a partition differ, sorted; not those of the engine itself.
+    """Compare two copies of a partition's Redis hash, and return the sorted names of the fields that differ.
 
-    If either copy has archived a state, only its offsets and the fields that it keeps are compared.
+    The engine's bookkeeping fields, such as `@owner`, are ignored. If either copy has archived a state, only
+    the state's offsets and the fields that the archive keeps are compared.
     """
     if isinstance(fold, ArchivingFold):
         first, first_rows = _unpacked(first)

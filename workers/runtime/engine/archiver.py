@@ -1,4 +1,4 @@
-"""Archives the idle states of one partition, and restores a state when its key gets a record."""
+"""Removes the idle states of one partition from Redis, and restores a state when its key gets a record."""
 
 import logging
 from collections.abc import AsyncIterator, Container, Iterable, Mapping, Sequence
@@ -40,7 +40,7 @@ logger = logging.getLogger(__name__)
 
 
 class _KeptFields:
-    """Collects the fields that one state keeps in the archive."""
+    """Collects the fields of one state that stay in Redis when the state is archived."""
 
     def __init__(self, fold: ArchivingFold[Any]) -> None:
         self._fold = fold
@@ -63,7 +63,10 @@ class _KeptFields:
 
 
 class Archiver:
-    """Tracks the states in one partition's hash. The partition's owner commits the changes."""
+    """Tracks the offsets of each state in one partition, archives idle states, and restores them.
+
+    It writes nothing itself: it returns changes of Redis fields, which the fold engine stores.
+    """
 
     def __init__(self, fold: ArchivingFold[Any], store: StateStore, partition: int, log: ReadRange) -> None:
         self._fold = fold
@@ -82,7 +85,10 @@ class Archiver:
             self._resident[field.removeprefix(RESIDENT)] = offsets_in(value)
 
     async def restore(self, keys: Iterable[str], read: ReadFields) -> ReadFields:
-        """Replay those of the states that are archived, and return a `read` that finds their fields."""
+        """Restore the archived states among `keys` by folding their records again.
+
+        Return a function like `read` that also finds the restored fields, which are not in Redis yet.
+        """
         if not (absent := [key for key in keys if key not in self._resident]):
             return read
         values = await read([prefix + key for key in absent for prefix in (RESIDENT, ARCHIVED)])
@@ -107,7 +113,10 @@ class Archiver:
         return read
 
     def note_batch(self, folded: Mapping[str, Sequence[int]]) -> FieldChanges:
-        """Record a batch's offsets by key. Return the archiver's fields, to be stored with the batch."""
+        """Remember the offsets that a batch has folded for each key. Return the Redis fields to store too.
+
+        These are each key's offsets, and the fields of the states that were restored for the batch.
+        """
         changes: FieldChanges = {}
         for key, offsets in folded.items():
             if not self._fold.archives(key):
@@ -121,12 +130,19 @@ class Archiver:
         return changes
 
     def needs_sweep(self, *, is_overdue: bool = False) -> bool:
-        """Return whether a sweep is worth its cost. An overdue one finds work that has ended meanwhile."""
+        """Return whether Redis holds enough states to be worth a scan for idle ones to archive.
+
+        Normally their number must have grown by `GROWTH` since the last sweep. An overdue sweep needs no
+        growth: it finds the states whose work has ended meanwhile.
+        """
         left = 0 if is_overdue else self._left
         return self._has_changed and len(self._resident) > GROWTH * max(left, self._fold.idle_states)
 
     async def sweep(self, spared: Container[str]) -> AsyncIterator[tuple[list[str], FieldChanges]]:
-        """Yield keys, with the changes that archive them. Batches may be folded between two steps."""
+        """Archive idle states in steps: yield some keys, with the changes of Redis fields that archive them.
+
+        The keys in `spared` are not archived. The engine may fold new records between two steps.
+        """
         self._has_changed = False
         idle = {key: offsets for key, offsets in self._resident.items() if offsets.records <= MAX_RECORDS}
         names: dict[str, list[str]] = {key: [RESIDENT + key] for key in idle}

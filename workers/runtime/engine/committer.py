@@ -1,4 +1,7 @@
-"""Commits the offsets of a pool engine's finished tasks, once a beat. The next beat retries a failure."""
+"""Commits the offsets of a pool engine's finished tasks, at most once in `beat_seconds`.
+
+A commit that fails is retried after the same interval.
+"""
 
 import asyncio
 import logging
@@ -15,7 +18,10 @@ logger = logging.getLogger(__name__)
 
 @dataclass(eq=False, repr=False)
 class Committer:
-    """Commits the offsets of finished tasks, and deletes their recorded starts."""
+    """Commits the offsets of finished tasks to Kafka, and deletes their start marks in Redis.
+
+    A start mark that stayed would count as a crash of the task (see `crash_counts`).
+    """
 
     assigned: Mapping[int, Assignment]
     attempts: Attempts
@@ -29,7 +35,7 @@ class Committer:
     _is_refused: bool = False
 
     def done(self, delivery: Delivery) -> None:
-        """Note that a task's outputs are on the log."""
+        """Mark a task's offset as done, since its outputs are on Kafka, and schedule a commit."""
         delivery.assignment.offsets.finish([delivery.record.offset])
         self._ended.append(delivery.at)
         self.touch(delivery.record.partition)
@@ -39,7 +45,7 @@ class Committer:
         self._something.set()
 
     async def run(self) -> None:
-        """Commit the offsets that have moved, at most once a beat, until cancelled."""
+        """Commit whenever tasks have finished, at most once in `beat_seconds`, until cancelled."""
         while True:
             await self._something.wait()
             self._something.clear()
@@ -47,10 +53,10 @@ class Committer:
             await asyncio.sleep(self.beat_seconds)
 
     async def commit(self) -> None:
-        """Commit the offsets that have moved.
+        """Commit the offsets of the partitions with newly finished tasks, and delete their start marks.
 
         Raises:
-            BusError: the client is of no use any more.
+            BusError: the Kafka client has failed permanently.
         """
         async with self._committing:
             moved = self._moved & self.assigned.keys()
@@ -71,7 +77,10 @@ class Committer:
             await self.forget_starts(ended)
 
     async def forget_starts(self, ended: Sequence[At]) -> None:
-        """Forget the starts of these tasks. If that fails, they may needlessly run alone once."""
+        """Delete the marks in Redis that these tasks were started, so that they don't count as crashed.
+
+        A failure is only logged. At worst, such a task later runs once without other tasks beside it.
+        """
         try:
             await self.attempts.forget_starts(ended)
         except Unavailable as unavailable:

@@ -40,7 +40,7 @@ At = tuple[int, int]
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """How a task was started, and the crashes during its earlier attempts."""
+    """The start mark of a task: how many processes died while running it, and whether it now runs alone."""
 
     crashes: int = 0
     """The number of processes that died while the task was running beside others."""
@@ -51,7 +51,7 @@ class Attempt:
 
     @property
     def is_suspect(self) -> bool:
-        """Whether the task may start only while no other is in flight."""
+        """Whether the task is suspected of killing its process, and so must run without other tasks."""
         return self.crashes >= SUSPECT_CRASHES or self.deaths > 0
 
     def after_crash(self) -> Attempt:
@@ -67,21 +67,27 @@ UNSUSPECTED = Attempt()
 
 
 class Attempts(Protocol):
-    """The store of the starts of tasks. Every call may raise Unavailable."""
+    """Stores a mark for each started task, by partition and offset. A mark that is left over shows a crash.
+
+    Every call may raise Unavailable.
+    """
 
     async def begin(self, starts: Sequence[At]) -> Mapping[At, Attempt]:
-        """Record first starts. Starts that are already recorded are left unchanged, and returned."""
+        """Mark the tasks at these partitions and offsets as started. Return the marks that existed already.
+
+        An existing mark is not changed. It was left by an earlier attempt that did not finish.
+        """
         ...
 
     async def note(self, at: At, attempt: Attempt) -> None: ...
 
     async def forget_starts(self, done: Sequence[At]) -> None:
-        """Forget the starts of tasks that are done, or were ended on purpose."""
+        """Delete the start marks of finished or cancelled tasks, so that they don't count as crashed."""
         ...
 
 
 class RedisAttempts(Attempts):
-    """Stores starts in Redis, in one hash for each partition."""
+    """Stores the start marks of tasks in Redis, in one hash for each partition."""
 
     def __init__(self, redis: Redis, prefix: str, group: str) -> None:
         self._redis = redis
@@ -90,7 +96,7 @@ class RedisAttempts(Attempts):
 
     @override
     async def begin(self, starts: Sequence[At]) -> Mapping[At, Attempt]:
-        """Record the starts of all partitions in one request."""
+        """Mark tasks as started, in one request to Redis, and return the marks that existed already."""
         by_partition = _by_partition(starts)
         calls = [
             ([self._key(partition)], [KEEP_SECONDS, _encode(UNSUSPECTED), *offsets])

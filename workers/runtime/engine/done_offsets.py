@@ -4,9 +4,9 @@ Tasks end out of order, so the metadata lists the done offsets above the committ
 
     v1:<crc32, hex>:<base, decimal>:<bitmap, base64>     bit i: offset base + i is done
 
-The map carries its own base, for a commit without metadata may have come later. It stays under
-Kafka's 4,096 characters by construction: offsets `MAX_SPAN` or more above the base are left out of
-it. After a crash, such tasks are delivered again, and find that their rounds are answered. Reading does not
+The base is the committed offset. It is repeated here, since a commit without metadata may have come later.
+The metadata stays under Kafka's 4,096 characters, because offsets `MAX_SPAN` or more above the base are left
+out. After a crash, such tasks are delivered again, and find that their rounds are answered. Reading does not
 pause there, since one owner's task may wait for a day while those of others pass it.
 """
 
@@ -27,7 +27,7 @@ _VERSION = "v1"
 
 @dataclass(slots=True)
 class Offsets:
-    """The offsets of one partition since its assignment."""
+    """Tracks which tasks of a partition are done and which are not, to compute the offset to commit."""
 
     base: int
     """The lowest offset that is not done."""
@@ -41,7 +41,10 @@ class Offsets:
     """Open offsets whose records were dropped, and will be read again."""
 
     def begin(self, offset: int) -> bool:
-        """Open an offset. Return False if it was done before a crash, or its record is already held."""
+        """Note that the task at an offset was read. Return whether it has to be queued.
+
+        It does not if it is done, perhaps by an earlier process, or if it is already waiting or running.
+        """
         self.read_to = max(self.read_to, offset + 1)
         if offset in self.dropped:
             self.dropped.discard(offset)
@@ -52,16 +55,16 @@ class Offsets:
         return True
 
     def drop(self, offset: int) -> None:
-        """Give an open offset back: it is not done, and will be read again."""
+        """Note that an unfinished task was removed from memory, and that its record will be read again."""
         self.dropped.add(offset)
 
     def read_again(self, offset: int) -> None:
-        """Note that this offset was skipped, and that reading resumes after it."""
+        """Count an offset that an operator has skipped as done, and note that reading resumes after it."""
         self.finish([offset])
         self.read_to = offset + 1
 
     def point(self) -> Committed:
-        """Return the offset and metadata to commit."""
+        """Return the partition's commit: its lowest unfinished offset, with the done ones as metadata."""
         self.finish(())  # what an earlier process has done may have been read since
         return Committed(self.base, encode(self.base, self.done))
 
@@ -77,17 +80,20 @@ class Offsets:
 
     @property
     def in_hand(self) -> int:
-        """The number of offsets that are begun and not done."""
+        """The number of the partition's tasks that are in memory, waiting or running."""
         return len(self.open) - len(self.dropped)
 
     @property
     def is_stretched(self) -> bool:
-        """Whether so many records are done above the base that reading has to pause."""
+        """Whether `MAX_DONE` tasks have finished behind an unfinished one, so that reading has to pause."""
         return len(self.done) >= MAX_DONE
 
 
 def encode(base: int, done: Collection[int]) -> str:
-    """Return the metadata that names these done offsets above the base; empty if there are none."""
+    """Return commit metadata with a bitmap of the `done` offsets above the committed offset `base`.
+
+    The metadata is empty if there are none.
+    """
     bits = [offset - base for offset in done if offset - base < MAX_SPAN]
     if not bits:
         return ""
@@ -99,8 +105,11 @@ def encode(base: int, done: Collection[int]) -> str:
 
 
 def decode(offset: int, metadata: str) -> set[int]:
-    """Return the done offsets that a commit names, at or above its offset. Metadata that is of another
-    version, damaged, or somebody else's names none: the tasks are repeated, never skipped."""
+    """Return the offsets, from the committed `offset` on, that a commit's metadata marks as done.
+
+    Metadata that is damaged, or comes from another version or program, marks none. So tasks may be repeated,
+    but are never skipped.
+    """
     version, _, rest = metadata.partition(":")
     checksum, _, body = rest.partition(":")
     base, _, bitmap = body.partition(":")

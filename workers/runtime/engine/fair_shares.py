@@ -1,4 +1,4 @@
-"""Decides who gets a free slot: by priority, then by owner, then by job.
+"""Chooses the waiting task that gets a worker's free slot: by priority, then fairly by owner and by job.
 
 Of the owners that wait, the one with the fewest running tasks is next, so long tasks win no larger share than
 short ones. If several have equally few, it is the one that has waited longest. The same rule then chooses one
@@ -17,7 +17,7 @@ _Group = tuple[bytes | int, ...]
 
 
 class SlotShare(NamedTuple):
-    """The groups that a task's slot counts for, from the largest to the smallest."""
+    """The owner, job and partition of a task. A worker's slots are shared fairly at each of these levels."""
 
     owner: bytes
     job_id: bytes
@@ -85,7 +85,7 @@ def _least_served(groups: Iterable[_Group], running: Counter[_Group]) -> _Group 
 
 
 class FairShares[T: Hashable]:
-    """The items that wait for a slot, and the number of slots that each group has."""
+    """A queue of waiting tasks: the highest priority is next, and in it the least served owner and job."""
 
     def __init__(self) -> None:
         self._lines: dict[int, _Line[T]] = {}
@@ -98,12 +98,12 @@ class FairShares[T: Hashable]:
         return bool(self._places)
 
     def add(self, item: T, priority: int, share: SlotShare, *, is_first: bool = False) -> None:
-        """Put an item in line: after the others of its share, or before them."""
+        """Queue an item behind the others of its owner, job and partition, or before them if `is_first`."""
         self._places[item] = priority, share
         self._lines.setdefault(priority, _Line()).add(item, share, is_first=is_first)
 
     def promote(self, item: T, priority: int) -> None:
-        """Move an item up, if it is in line with a lower priority."""
+        """Raise a queued item's priority. Do nothing if it is not queued, or has that priority or more."""
         if item in self._places:
             before, share = self._places[item]
             if priority > before:
@@ -118,7 +118,7 @@ class FairShares[T: Hashable]:
                 del self._lines[priority]
 
     def next(self) -> T | None:
-        """Remove and return the item that is next."""
+        """Remove and return the item that gets the next free slot; None if the queue is empty."""
         for without in (self._put_off, ()):
             if (item := self._take(without)) is not None:
                 return item
@@ -126,7 +126,7 @@ class FairShares[T: Hashable]:
         return None
 
     def next_of_unserved_owner(self) -> T | None:
-        """Remove and return the next item among the owners that have no slot."""
+        """Remove and return the next item of an owner who has no running task; None if there is none."""
         return self._take(self._running)
 
     def _take(self, without: Container[_Group]) -> T | None:
@@ -140,7 +140,11 @@ class FairShares[T: Hashable]:
         self._running.update(share.groups)
 
     def free_slot(self, share: SlotShare, *, is_put_off: bool) -> None:
-        """Count a task's end. Its groups now wait behind those that have arrived meanwhile."""
+        """Note that a task has ended, and move its owner, job and partition to the back of the queue.
+
+        `is_put_off` means that the task could not run now, as at a spending ceiling. Other owners then go
+        first.
+        """
         if is_put_off:
             self._put_off.add((share.owner,))
         else:

@@ -1,4 +1,4 @@
-"""The declaration of a fold for the fold engine, and the engine's limits."""
+"""The interface that a consumer implements to be run by the fold engine, and the engine's limits."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -13,13 +13,14 @@ type Changes[S] = Mapping[int, Mapping[str, tuple[S | None, S]]]
 
 
 class Observer[Followed](Protocol):
-    """Follows the states of a fold engine. Must not raise: the states are already stored."""
+    """Is notified of the states that a fold engine has stored. It must not raise: they are stored already."""
 
     async def stored(self, changes: Changes[Followed]) -> None:
-        """Receive the states that were just stored.
+        """Receive the states just stored in Redis, by partition and key, as pairs of before and after.
 
-        Each change is reported at most once. It is not reported if it was folded without outputs, or if the
-        process dies first. A state without a predecessor has been waiting since its partition was assigned.
+        Each change is reported at most once. It is not reported if the engine was only replaying old records,
+        or if the process dies first. If `before` is None, the state has not changed: it already had a
+        deadline when its partition was assigned.
         """
         ...
 
@@ -29,7 +30,7 @@ class Observer[Followed](Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Wanted[S]:
-    """The input of the next fold under one key."""
+    """The records of one key that are about to be folded, and that key's state as far as it is in memory."""
 
     state: S | None
     """The state in memory, if there is one."""
@@ -38,7 +39,10 @@ class Wanted[S]:
 
 
 class FoldConsumer[S](Protocol):
-    """The declaration of a fold. It does no IO and reads no clock."""
+    """The logic that the fold engine runs: how a record changes its key's state, and how states are stored.
+
+    It does no IO of its own and reads no clock.
+    """
 
     name: str
     topic: str
@@ -46,31 +50,34 @@ class FoldConsumer[S](Protocol):
     def empty(self, key: str) -> S: ...
 
     async def load(self, wanted: Mapping[str, Wanted[S]], read: ReadFields) -> Mapping[str, S]:
-        """Load the missing states of one partition, and return them by key.
+        """Load from Redis, through `read`, the states that are missing in memory, and return them by key.
 
         A state may be loaded in parts, as far as its records need it. Keys that lack nothing are left out.
         """
         ...
 
     def dump(self, key: str, before: S | None, after: S) -> Mapping[str, bytes | None]:
-        """Return the fields that differ between two states (None: to be deleted)."""
+        """Return the Redis fields to write when a state changes from `before` to `after`; None deletes."""
         ...
 
     def note_marks(self, marks: ForgetMarks) -> None:
-        """Receive the engine's marks, which it reads again whenever it takes partitions."""
+        """Receive the markers of `convoy forget`. The engine updates this object when it gets partitions."""
         return
 
     @property
     def starts_jobs(self) -> bool:
-        """Whether the fold has to wait while `convoy prune` erases workspaces."""
+        """Whether this consumer starts jobs, and so has to wait while `convoy prune` erases workspaces."""
         return False
 
     def dump_marks(self, hidden: MarkedKeys, partition: int) -> Mapping[str, bytes]:
-        """Return the fields that follow from the marks alone, even if all records were deleted."""
+        """Return the Redis fields that record which keys of a partition `convoy forget` has erased.
+
+        They are written when a partition is folded from its beginning, since the keys' records may be gone.
+        """
         return {}
 
     def dump_forgotten(self, key: str, ends: Ends) -> Mapping[str, bytes]:
-        """Return the fields that remain of a key whose records before `ends` were forgotten."""
+        """Return the Redis fields to store for a key that `convoy forget` has erased up to `ends`."""
         return {}
 
     def weigh(self, state: S) -> int:
@@ -91,16 +98,19 @@ class FoldConsumer[S](Protocol):
         return ()
 
     def wait(self, state: S) -> int | None:
-        """Return when to call `due` for this state, in milliseconds since the epoch."""
+        """Return the state's deadline, in milliseconds since the epoch, or None. `due` is called then."""
         ...
 
     def due(self, key: str, state: S, now: int) -> Sequence[Outgoing]:
-        """Return facts about expired waits. They change nothing until they are folded."""
+        """Return the records to write because the state's deadline (see `wait`) has passed.
+
+        The state does not change until those records are read back and folded.
+        """
         ...
 
 
 class Silent[S](FoldConsumer[S]):
-    """The base of the projections: a fold that writes nothing and waits for nothing."""
+    """Base class of the folds that only compute states: they write no records, and have no deadlines."""
 
     @override
     def wait(self, state: S) -> int | None:

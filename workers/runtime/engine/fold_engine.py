@@ -1,6 +1,6 @@
-"""The fold engine: reads one topic, writes outputs, and stores the state in Redis.
+"""The fold engine: reads one topic, writes the records that follow from it, and stores the states in Redis.
 
-The package's docstring explains its four steps, and the offsets M and N.
+The package's docstring explains its four steps, and the offsets M (in Redis) and N (committed to Kafka).
 """
 
 import asyncio
@@ -30,7 +30,7 @@ logger = logging.getLogger(__name__)
 
 
 class FoldEngine[S]:
-    """One consumer of one topic, as a loop."""
+    """The loop that runs a `FoldConsumer`: poll records, fold them, write the outputs, store the states."""
 
     def __init__(
         self,
@@ -123,7 +123,11 @@ class FoldEngine[S]:
     async def assigned(
         self, committed: Mapping[TopicPartition, Committed | None]
     ) -> Mapping[TopicPartition, int]:
-        """Take the partitions at M. The records between M and N are folded without outputs."""
+        """Take over newly assigned partitions, and resume each at the offset that is stored in Redis.
+
+        If Kafka's committed offset is higher, the records up to it are folded only to rebuild the states:
+        their outputs were written already.
+        """
         starts = await self._states.take(committed)
         self._metrics.rebalances.inc()
         # Readers wait for the tick that marks these partitions as live.
@@ -133,7 +137,7 @@ class FoldEngine[S]:
         return starts
 
     async def revoked(self, partitions: Sequence[TopicPartition]) -> None:
-        """Drop the partitions. Each iteration has stored its states, so nothing is left to store."""
+        """Drop revoked partitions from memory. Their states are in Redis already, so nothing is stored."""
         for at in partitions:
             self._states.forget(at.partition)
             self._partitions.pop(at.partition, None)

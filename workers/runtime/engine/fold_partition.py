@@ -16,7 +16,7 @@ LAST = "!last"
 
 @dataclass(slots=True)
 class Partition:
-    """A partition that this process owns."""
+    """The fold engine's bookkeeping for one assigned partition: its offsets, deadlines and recent outputs."""
 
     at: TopicPartition
     position: int
@@ -57,9 +57,11 @@ class Partition:
             self.archiver.take_over(name, value)
 
     def needs_mark(self, position: int) -> bool:
-        """Whether the state at this offset is the first that readers may be given.
+        """Return whether the partition has just caught up at `position`, and has to be marked live in Redis.
 
-        N would be too early, since it is committed up to a second after readers have seen a state.
+        Readers use only live partitions. Catching up means reaching the end that the log had at assignment.
+        Kafka's committed offset would be too early, since it is committed up to a second after readers have
+        seen a state.
         """
         return not self.is_marked and position >= self.end
 
@@ -75,7 +77,10 @@ class Partition:
         return self.last is not None and record.offset == self.last[0] and record.timestamp != self.last[1]
 
     def is_reported(self, key: str, when: int, since: float) -> bool:
-        """Whether a wait was reported since then. The broker may have lost a fact that does not come back."""
+        """Return whether the outputs for a key's expired deadline `when` were written after the time `since`.
+
+        If they were written earlier and have not been read back, the broker may have lost them.
+        """
         reported, at = self.reported.get(key, (None, 0.0))
         return reported == when and at > since
 

@@ -1,4 +1,4 @@
-"""Loads the states of a fold engine from the store, caches them, and stores them again."""
+"""Loads the states of a fold engine from Redis, caches them in memory, and stores their changes."""
 
 import asyncio
 import logging
@@ -28,7 +28,7 @@ logger = logging.getLogger(__name__)
 
 
 class FoldStates[S]:
-    """The partitions of one fold engine, with their states. The package's docstring explains M and N."""
+    """The partitions that one fold engine owns, with their states in Redis and a cache of those in memory."""
 
     def __init__(
         self,
@@ -54,7 +54,10 @@ class FoldStates[S]:
     async def take(
         self, committed: Mapping[TopicPartition, Committed | None]
     ) -> Mapping[TopicPartition, int]:
-        """Take the partitions at M, and return the offsets to read from."""
+        """Make this process the owner of partitions in Redis, and return the Kafka offsets to read from.
+
+        Reading resumes at the offset that is stored with the states, whatever Kafka's committed offset is.
+        """
         starts = {at: await self._store.take(at.partition, self._owner) for at in committed}
         # Only now: the last owner might be ahead, and `convoy forget` takes partitions after it has marked.
         limits = await watermarks(self._context.bus, [*committed, self.marks.at])
@@ -112,9 +115,10 @@ class FoldStates[S]:
             raise PartitionLost(f"partition {number}: {damage}") from damage
 
     async def update_ends(self) -> None:
-        """Refresh the end offsets that partitions have yet to reach.
+        """Ask Kafka again for the end offsets of the partitions that are still catching up.
 
-        Otherwise readers would keep waiting for records that a broker has lost.
+        A broker that has crashed may have lost its last records. Readers would otherwise wait for them for
+        ever.
         """
         if behind := [
             partition
@@ -136,7 +140,7 @@ class FoldStates[S]:
         await self._store.discard(number, self._owner)
 
     def loaded(self, partition: Partition, key: str) -> S:
-        """Return a state that `load` was asked for since the last `store`."""
+        """Return a key's state from the cache. `load` must have been called for it since the last `store`."""
         return self._cache[partition.at.partition, key]
 
     async def load(self, partition: Partition, records: Mapping[str, Sequence[Record]]) -> None:
@@ -168,7 +172,7 @@ class FoldStates[S]:
             )
 
     async def read(self, partition: Partition, fields: Sequence[str]) -> Sequence[bytes | None]:
-        """Read stored fields, and check that they are this process's own."""
+        """Read a partition's fields from Redis. Raise `PartitionLost` if its owner or offset has changed."""
         loaded = await self._store.load(partition.at.partition, fields)
         if (loaded.offset, loaded.owner) != (partition.position, self._owner):
             raise PartitionLost(
@@ -178,8 +182,10 @@ class FoldStates[S]:
         return loaded.fields
 
     async def check_idle(self, busy: Collection[int]) -> None:
-        """Check that the other partitions still have their states. Nobody else would notice a loss, and
-        readers would wait for ever."""
+        """Check that Redis still has the states of all partitions not in `busy`, or raise `PartitionLost`.
+
+        No write would reveal the loss of an idle partition, and its readers would wait for ever.
+        """
         await asyncio.gather(
             *(self._check(partition) for number, partition in self.partitions.items() if number not in busy)
         )
@@ -229,7 +235,10 @@ class FoldStates[S]:
         return changes
 
     async def archive(self) -> None:
-        """Archive idle states: one step in each partition, or all steps while it is being rebuilt."""
+        """Remove idle states from Redis (see `archiver`), in each partition in which that is due.
+
+        A partition that readers use does one step per call. One that is still catching up does all steps.
+        """
         now = asyncio.get_running_loop().time()
         for number, partition in self.partitions.items():
             archiver = partition.archiver
@@ -253,8 +262,10 @@ class FoldStates[S]:
                     break
 
     async def show_waiting(self, partition: Partition) -> None:
-        """Give the observer the states that were waiting when the partition went live, some at a time.
-        Otherwise it would not know of them until they change."""
+        """Pass the observer the next few states that already had a deadline when the partition had caught up.
+
+        The observer would otherwise not learn of these states until they change.
+        """
         if self._observer is None:
             return
         if partition.unobserved is None:

@@ -21,7 +21,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GracePeriod:
-    """The wait between leaving the group and cancelling the tasks that still run."""
+    """Gives a stopping worker's running tasks time to finish, after it has left its consumer group."""
 
     lanes: Lanes
     limits: PoolLimits

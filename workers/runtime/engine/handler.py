@@ -1,4 +1,4 @@
-"""The handler of tasks for the pool engine, and the engine's limits."""
+"""The interface through which the pool engine runs a task, and the engine's limits."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -16,11 +16,13 @@ OUTAGE_ERRORS = (Unavailable, BusError)
 
 
 class Handler(Protocol):
-    """Does one task. Cancelling it must end whatever it started."""
+    """Runs the tasks that a pool engine has read. Cancelling `handle` must end whatever it has started."""
 
     async def handle(self, record: Record) -> Sequence[Outgoing]:
-        """Run a task, and return its outputs. They are on the log before the next task of the same key
-        begins. They may be there more than once, so their ids must follow from their subject.
+        """Run the task in a record, and return the records to write to Kafka for it.
+
+        They are written before the next task of the same key begins. They may be written more than once, so
+        their ids must be deterministic.
 
         Raises:
             Undecodable: the record can't be read.
@@ -36,7 +38,7 @@ class Handler(Protocol):
         ...
 
     async def report_waiting(self, records: Sequence[Record]) -> None:
-        """Take note of all tasks that wait for a slot. Called every `PoolLimits.report_seconds`.
+        """Receive the records of all tasks that wait for a slot. Called every `PoolLimits.report_seconds`.
 
         Raises:
             Unavailable, BusError: a service is down.

@@ -1,4 +1,4 @@
-"""Lets running tasks outlive the assignment of their partition.
+"""Lets a worker finish its running tasks after Kafka has moved their partition to another worker.
 
 Kafka moves a partition as soon as a worker joins or leaves, and an agent may need another hour. So the old
 owner leases the keys of its running tasks before it gives the partition up. It finishes these tasks, writes
@@ -27,7 +27,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(slots=True, eq=False)
 class _Claim:
-    """The tasks that were running when one partition was given up."""
+    """The leases for the tasks that were still running here when their partition was revoked."""
 
     partition: int
     holder: str
@@ -37,7 +37,10 @@ class _Claim:
 
 
 class HeldLeases:
-    """The old owner's side: claims, renews and releases the leases of one engine."""
+    """Takes, renews and releases leases in Redis for running tasks whose partitions this worker does not own.
+
+    While a task's key is leased, the partition's owner starts no task with that key.
+    """
 
     def __init__(
         self,
@@ -60,7 +63,7 @@ class HeldLeases:
         return f"{self.owner}/{self._count}"
 
     def adopt(self, lane: Lane, holder: str) -> None:
-        """Renew and release the lease with which a running task was borrowed."""
+        """Keep renewing the lease of a task borrowed from another worker, and release it at its end."""
         assert lane.running is not None, "the task has begun"
         assert lane.task is not None, "the task has begun"
         partition, key = lane.key
@@ -69,9 +72,11 @@ class HeldLeases:
         self._changed.set()
 
     async def claim(self, lanes: Sequence[Lane], *, is_lost: bool = False) -> None:
-        """Lease the keys of these running lanes, trying for `drain_seconds`. Mark them `is_leased`.
+        """Lease the keys of running tasks whose partitions are being revoked, so that they can finish here.
 
-        If the partitions are lost already, their new owner may have started the tasks. Then none is leased.
+        Redis is tried for `drain_seconds`. Each task that gets its lease is marked `is_leased`. With
+        `is_lost`, a partition's leases are refused if a new owner has taken it, since that owner may have
+        started the tasks.
         """
         claims: dict[int, _Claim] = {}
         for lane in lanes:
@@ -115,7 +120,10 @@ class HeldLeases:
                 await self._changed.wait()
 
     async def update(self) -> None:
-        """Renew and release once. If Redis is unavailable, the new owner can't start a task either."""
+        """Renew the leases of running tasks and release those of ended tasks, once.
+
+        An outage of Redis is ignored: the partition's new owner can't start a task during it either.
+        """
         try:
             for claim in tuple(self._claims):
                 await self._release_ended(claim)
@@ -145,7 +153,10 @@ class HeldLeases:
 
 @dataclass(eq=False, repr=False)
 class AwaitedLeases:
-    """The new owner's side: keeps `Assignment.leased` up to date, and ends the leases of dead workers."""
+    """Tracks which keys of this worker's partitions have a task that still runs on another worker.
+
+    It keeps `Assignment.leased` up to date from Redis, and ends the leases that are no longer renewed.
+    """
 
     leases: Leases
     owner: str
@@ -162,7 +173,7 @@ class AwaitedLeases:
 
     @contextmanager
     def leasing(self, assignment: Assignment, key: str) -> Iterator[None]:
-        """Hold back a key while the block leases it to another worker, and then until that lease ends."""
+        """Block a record key here while the `with` block lends its task out, and until that lease ends."""
         assert assignment.leased is not None, "the key was free"
         assignment.leased |= {key}
         self._leasing.add((assignment, key))
@@ -173,12 +184,12 @@ class AwaitedLeases:
             self._has_news.set()
 
     def add(self, assignment: Assignment) -> None:
-        """Hold back all keys of a new assignment until its leases are read."""
+        """Start no task of a newly assigned partition until its leases have been read from Redis."""
         assignment.leased = None
         self._has_news.set()
 
     async def run(self) -> None:
-        """Follow the leases of all assigned partitions, until cancelled."""
+        """Poll Redis for the leases in assigned partitions, and unblock released keys, until cancelled."""
         while True:
             self._has_news.clear()
             await self._update()

@@ -81,8 +81,10 @@ class Health:
         return (*stopped, *sickness, *self.stall_reasons())
 
     def stall_reasons(self) -> tuple[str, ...]:
-        """Return why the engine as a whole makes no progress. While one partition is stopped, the others go
-        on."""
+        """Return the reasons why the whole engine makes no progress; empty if it does.
+
+        A single stopped partition is not such a reason, since the other partitions go on.
+        """
         if self.failure:
             return (self.failure,)
         now = self.clock()

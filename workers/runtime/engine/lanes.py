@@ -1,9 +1,9 @@
-"""Chooses the next tasks: one lane for each key, and one task of a lane at a time.
+"""Queues a worker's tasks by their record key, so that tasks with the same key run one after the other.
 
-A lane is idle, ready, blocked until a time (a retry: its key waits, no slot does), or running. A
-lane whose partition is taken away keeps its running task as a tombstone until that has really
-ended, so that a partition that comes back does not run a key twice at once. A lane whose key another
-worker has leased is not ready until that is released. Nor is one whose task has to move to another worker.
+The queue of one key is a lane. A lane is idle, ready, running, or blocked until a retry is due. A blocked
+lane takes no slot. If a lane's partition is revoked, the lane keeps its running task (a tombstone) until the
+task has really ended, so that a partition that comes back does not run a key twice at once. A lane is not
+ready while another worker has a lease on its key, or while its first task has to move to another worker.
 """
 
 import asyncio
@@ -29,7 +29,7 @@ _OVERHEAD_BYTES = 2_000
 
 @dataclass(slots=True, eq=False)
 class Assignment:
-    """One partition, from its assignment to its revocation. Each new assignment is a new object."""
+    """The pool engine's state of a partition while it is assigned. A new assignment gets a new object."""
 
     at: TopicPartition
     offsets: Offsets
@@ -106,7 +106,7 @@ class Delivery:
 
 @dataclass(slots=True, eq=False)
 class Lane:
-    """One key: its waiting tasks, and the one in flight."""
+    """The queue of the tasks that have the same partition and record key. At most one of them runs."""
 
     key: Key
     waiting: deque[Delivery] = field(default_factory=deque)
@@ -121,7 +121,7 @@ def tasks_of(lanes: Iterable[Lane]) -> list[asyncio.Task[None]]:
 
 
 class Lanes:
-    """All keys of one engine."""
+    """The waiting and running tasks of one worker, queued by record key. It chooses the next task."""
 
     def __init__(self, slots: int, reserve_slots: int = 0) -> None:
         self._slots = slots
@@ -156,9 +156,9 @@ class Lanes:
         self._queue(lane)
 
     def next(self) -> Lane | None:
-        """Return the lane whose first task is to be begun now, or None. It counts as running from then on.
+        """Choose the next task to start, count it as running, and return its lane; None if none may start.
 
-        A suspect is begun while nothing else runs, and nothing is begun beside it.
+        A task that is suspected of killing its process starts only when nothing else runs, and runs alone.
         """
         while self._suspects and not self._suspects[0].waiting:  # it was cleared
             self._suspects.popleft()
@@ -183,18 +183,22 @@ class Lanes:
             self._queue(lane)
 
     def give_back(self, lane: Lane) -> None:
-        """Free a lane that was chosen, but whose task does not begin."""
+        """Remove a lane's chosen task without running it, free its slot, and queue the lane's next task."""
         self._release(lane)
         self._queue(lane)
 
     def suspect(self, lane: Lane, attempt: Attempt) -> None:
-        """Put a task back that turns out to be a suspect, so that it starts alone."""
+        """Put a chosen task back because it was running during earlier crashes. It will start alone."""
         delivery = self._release(lane)
         delivery.attempt = attempt
         self._put_back(lane, delivery)
 
     def again(self, lane: Lane, until: float, *, is_put_off: bool = False) -> None:
-        """Retry a task later. If it is put off, its owner's other tasks probably can't run either."""
+        """Free a running task's slot, and retry the task at the time `until`. Its lane waits until then.
+
+        With `is_put_off`, as at a spending ceiling, other owners go first: this owner's other tasks probably
+        can't run either.
+        """
         delivery = self._release(lane, is_put_off=is_put_off)
         lane.blocked_until = until
         self.blocked += 1
@@ -210,12 +214,15 @@ class Lanes:
                 self._queue(lane)
 
     def requeue(self) -> None:
-        """Put the lanes in line whose leases were released. They go first: their tasks were begun."""
+        """Queue the lanes that can run again since another worker has released its lease on their keys.
+
+        They go to the front, because their tasks had already started on that worker.
+        """
         for lane in reversed(list(self._lanes.values())):
             self._queue(lane, is_first=True)
 
     def sort_by_ordinal(self) -> None:
-        """Put the lanes that wait for a slot in the order of their goals."""
+        """Sort the lanes that wait for a slot by the ordinal of their first task's goal in its job."""
         ready = [lane for lane in self._lanes.values() if lane.is_queued and lane not in self._suspects]
         for lane in ready:
             self._ready.discard(lane)
@@ -224,7 +231,10 @@ class Lanes:
             self._queue(lane)
 
     def lend(self) -> Delivery | None:
-        """Take the next task out of line, if it waits only for a slot. The caller leases its key at once."""
+        """Take a waiting task out of the queue to lend it to another worker; None if there is none to lend.
+
+        A task is lent only if all slots here are taken. The caller must lease the task's key at once.
+        """
         kept: list[Lane] = []
         lent = None
         while lent is None and self.running >= self._slots and (lane := self._ready.next()) is not None:
@@ -241,12 +251,12 @@ class Lanes:
         return lent
 
     def is_waiting(self, lent: Delivery) -> bool:
-        """Return whether a lent task is still here, and has not started."""
+        """Return whether a task that was lent to another worker still waits here, first in its lane."""
         lane = self._lanes.get(lent.key)
         return lent.is_lent and lane is not None and bool(lane.waiting) and lane.waiting[0] is lent
 
     def take_back(self, lent: Delivery, retry_at: float | None) -> None:
-        """Treat a lent task as if it had run here: it is done, or is retried."""
+        """End a task's loan to another worker: remove the task as done, or retry it at `retry_at`."""
         lane = self._lanes[lent.key]
         self._ready.discard(lane)
         self._begin(lane)
@@ -256,7 +266,7 @@ class Lanes:
             self.again(lane, retry_at, is_put_off=True)  # a receipt names no cause, which may be a pause
 
     def borrow(self, delivery: Delivery) -> Lane | None:
-        """Give another worker's task a spare slot, if there is one. It counts as running from then on."""
+        """Give a slot to a task that another worker has lent, and return its lane; None without room."""
         room = self.room_for_failed if delivery.failed_tries else self.spare_slots
         if not room or delivery.key in self._lanes:
             return None
@@ -266,13 +276,16 @@ class Lanes:
         return self._begin(lane)
 
     def relocate(self, lane: Lane) -> None:
-        """Free the slot of a task that has failed here, and keep the task for another worker."""
+        """Free the slot of a task that has failed on this worker, and keep the task for another worker."""
         delivery = self._release(lane)
         delivery.must_move = True
         self._put_back(lane, delivery)
 
     def to_relocate(self) -> list[Delivery]:
-        """Return the tasks that must move, unless they are leased or wait for a retry."""
+        """Return the tasks that have failed on this worker, and can now be sent to another one.
+
+        Tasks whose key is leased, or that wait for a retry, are left out.
+        """
         self._moving = {
             key: lane for key, lane in self._moving.items() if lane.waiting and lane.waiting[0].must_move
         }
@@ -280,21 +293,21 @@ class Lanes:
         return [delivery for delivery in due if delivery.assignment.is_free(delivery.record.key)]
 
     def keep(self, delivery: Delivery) -> None:
-        """Let a task that had to move run here after all."""
+        """Queue a task on this worker again, at the front, instead of moving it to another worker."""
         delivery.must_move = False
         if lane := self._lanes.get(delivery.key):
             self._queue(lane, is_first=True)
 
     @property
     def room_for_failed(self) -> int:
-        """The number of tasks that may start now because they have failed on another worker."""
+        """How many more tasks this worker can take now from workers on which they have failed."""
         if self._suspects or self._is_alone:
             return 0
         return max(0, self._slots + self._reserve_slots + SLOTS_FOR_MOVED - self.running)
 
     @property
     def spare_slots(self) -> int:
-        """The free slots that no task of this engine waits for."""
+        """The number of free slots that this worker can offer to others; 0 if its own tasks wait for one."""
         if self._ready or self._suspects or self._is_alone:
             return 0
         return max(0, self._slots - self.running)
@@ -310,8 +323,10 @@ class Lanes:
         return self._clear(partitions, lambda delivery: False)
 
     def clear_above(self, partition: int, offset: int) -> list[Delivery]:
-        """Forget, and return, the waiting tasks of a partition above an offset. What runs stays, and so
-        does a task whose outputs are still to be written: its work is done."""
+        """Remove and return the waiting tasks of a partition whose offsets are higher than `offset`.
+
+        Running tasks stay. So does a task that has finished its work, and only has to write its outputs.
+        """
         return self._clear(
             [partition], lambda delivery: delivery.record.offset <= offset or delivery.outputs is not None
         )
@@ -339,7 +354,7 @@ class Lanes:
                 yield lane
 
     def in_line(self) -> list[Record]:
-        """Return the tasks that wait for a slot, and not for a retry or for their borrower."""
+        """Return the records of the waiting tasks, except those that await a retry or are lent out."""
         lanes = (lane for lane in self._lanes.values() if lane.blocked_until is None)
         return [
             delivery.record for lane in lanes for delivery in lane.waiting if not delivery.is_with_borrower

@@ -1,8 +1,9 @@
 """Stores which keys of a partition still have a task running in a worker that does not own the partition.
 
-A lease has no expiry time in the store. Its holder counts it up, and the partition's owner ends it if the
-count is unchanged. So no clocks are compared, and neither an outage of Redis nor the loss of its data ends a
-lease: a missing lease is written again, and only an explicit mark frees its key.
+Such a worker holds a lease on the key, in Redis. A lease has no expiry time. Its holder keeps incrementing a
+counter, and the partition's owner ends the lease if the counter stops changing. So no clocks are compared,
+and neither an outage of Redis nor the loss of its data ends a lease: a missing lease is written again, and
+only an explicit release frees its key.
 """
 
 from collections.abc import Collection, Mapping
@@ -18,7 +19,7 @@ KEEP_SECONDS = 86_400
 
 
 class Lease(NamedTuple):
-    """The right to finish the running task of a key."""
+    """A worker's right to finish a task in a partition that it does not own. It blocks the task's key."""
 
     holder: str
     renewals: int = 0
@@ -31,7 +32,7 @@ class Leases(Protocol):
     """The store of leases, by partition and record key. Every call may raise Unavailable."""
 
     async def take(self, partition: int, owner: str) -> Mapping[str, Lease]:
-        """Record the partition's new owner, and return the leases that it has to wait for."""
+        """Record a partition's new owner. Return the leases of its tasks that still run elsewhere, by key."""
         ...
 
     async def read(self, partition: int, keys: Collection[str]) -> Mapping[str, Lease]:
@@ -39,7 +40,10 @@ class Leases(Protocol):
         ...
 
     async def claim(self, partition: int, holder: str, keys: Collection[str], if_owner: str = "") -> bool:
-        """Lease keys. With `if_owner`, refuse if another owner has taken the partition."""
+        """Give `holder` a lease on record keys of a partition, so that it can finish their tasks.
+
+        Return False, and lease nothing, if `if_owner` is given and the partition has another owner by now.
+        """
         ...
 
     async def renew(self, partition: int, holder: str, keys: Collection[str]) -> Collection[str]:
@@ -47,7 +51,7 @@ class Leases(Protocol):
         ...
 
     async def release(self, partition: int, holder: str, keys: Collection[str]) -> None:
-        """Free keys, unless they have another holder by now."""
+        """End `holder`'s leases on these record keys. Other holders' leases are left alone."""
         ...
 
 

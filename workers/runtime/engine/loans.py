@@ -1,4 +1,7 @@
-"""Carries lent tasks and their receipts between the workers of a role. A lost message only costs time."""
+"""The mailboxes in Redis through which the workers of a role lend each other tasks (see `sharing`).
+
+Workers report their free slots here, and send tasks and receipts. A lost message only costs time.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple, Protocol, override
@@ -18,7 +21,7 @@ An idle worker renews its report after `PoolLimits.idle_poll_seconds`.
 
 
 class Loan(msgspec.Struct, frozen=True, tag=True):
-    """A task's record, whose key its lender has leased to `holder`."""
+    """The message by which a worker lends a task to another: the Kafka record, and its lease's holder."""
 
     lender: str
     holder: str
@@ -32,7 +35,7 @@ class Loan(msgspec.Struct, frozen=True, tag=True):
 
 
 class Receipt(msgspec.Struct, frozen=True, tag=True):
-    """The end of a loan."""
+    """The message by which a worker reports to the lender that a borrowed task is done, or is given back."""
 
     holder: str
     is_done: bool
@@ -41,7 +44,7 @@ class Receipt(msgspec.Struct, frozen=True, tag=True):
 
 
 class StepSucceeded(msgspec.Struct, frozen=True, tag=True):
-    """The step for which a task has left the recipient has succeeded on another worker."""
+    """The message to a worker that a step which failed there has succeeded on the worker `instance`."""
 
     partition: int
     offset: int
@@ -52,7 +55,10 @@ Message = Loan | Receipt | StepSucceeded
 
 
 class WorkerStatus(msgspec.Struct, frozen=True):
-    """The report of a worker that takes failed tasks. One that stops, or runs an older version, has none."""
+    """The status that a worker publishes so that others can send it the tasks that have failed on them.
+
+    A worker that is stopping, or runs an older version, publishes none.
+    """
 
     instance: str
     is_sick: bool
@@ -63,7 +69,7 @@ class WorkerStatus(msgspec.Struct, frozen=True):
 
 
 class SharingNews(NamedTuple):
-    """The free slots of all other workers, a worker's messages, and the others' statuses by name."""
+    """The result of `Loans.exchange`: the other workers' free slots and statuses, and this one's messages."""
 
     free: int
     messages: Sequence[Message]
@@ -71,14 +77,20 @@ class SharingNews(NamedTuple):
 
 
 class Loans(Protocol):
-    """The free slots and the messages of a role's workers. Every call may raise Unavailable."""
+    """The store in which a role's workers publish their free slots, and send each other tasks and receipts.
+
+    Every call may raise Unavailable.
+    """
 
     async def exchange(self, worker: str, free: int, status: WorkerStatus | None = None) -> SharingNews:
-        """Report a worker's free slots. Return those of all others, and take its messages."""
+        """Publish a worker's free slots and status. Return those of the others, and take its messages."""
         ...
 
     async def lend(self, loan: Loan, among: Sequence[str] = ()) -> bool:
-        """Send a task to a worker with a free slot, or to one with room `among` these. False: none has."""
+        """Send a task to another worker that has a free slot. Return False if no worker has one.
+
+        With `among`, only those workers are tried, and they need `WorkerStatus.room` instead of a free slot.
+        """
         ...
 
     async def send(self, worker: str, message: Message) -> None: ...

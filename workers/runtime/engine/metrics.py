@@ -12,7 +12,7 @@ COMMIT_BUCKETS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 5, 30)
 
 
 class Families:
-    """The metrics of all engines in one process, in one registry."""
+    """Registers the Prometheus counters, gauges and histograms that all engines of a process share."""
 
     def __init__(self, registry: CollectorRegistry) -> None:
         def counter(name: str, text: str) -> Counter:
@@ -49,7 +49,7 @@ class Families:
 
 
 class EngineMetrics:
-    """The metrics of one engine: those of the process, under the engine's name."""
+    """The Prometheus metrics of one engine: the process's metrics, labelled with the engine's name."""
 
     def __init__(self, families: Families, name: str) -> None:
         """A pool engine's `name` is its role."""

@@ -1,4 +1,4 @@
-"""A worker's view of the others of its role: which may take its failed tasks, and whether it may leave."""
+"""Tracks a role's other workers, to send them failed tasks and decide whether a sick worker may leave."""
 
 import logging
 from collections.abc import Callable, Mapping
@@ -18,7 +18,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(eq=False, repr=False)
 class Peers:
-    """The other workers of a role, as `Sharing` last read them, and the messages for them."""
+    """The last known statuses of the other workers of this role, and the messages to send to them."""
 
     worker: str
     instance: str
@@ -42,11 +42,17 @@ class Peers:
 
     @property
     def should_leave(self) -> bool:
-        """Whether this worker is sick and another is well. So the last one stays, or returns."""
+        """Whether this worker should leave its consumer group: it is sick, and another worker is healthy.
+
+        So the last worker stays in the group, or rejoins it, even if it is sick.
+        """
         return bool(self.own_fault and self._well())
 
     def candidates(self) -> list[str]:
-        """Return the workers that may take a failed task. If all are sick, their faults may differ."""
+        """Return the other workers to which a task that has failed here may be sent: the healthy ones.
+
+        If all workers including this one are sick, return all others, since their faults may differ.
+        """
         if self.own_fault and not self._well():
             return list(self._others)
         return self._well()

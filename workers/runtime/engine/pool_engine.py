@@ -52,7 +52,7 @@ def _is_part_of_large_job(records: Sequence[Record]) -> bool:
 
 
 class PoolEngine:
-    """One consumer of one task queue."""
+    """The loop of a worker: consumes one topic of tasks, and runs several at a time through a `Handler`."""
 
     def __init__(
         self,

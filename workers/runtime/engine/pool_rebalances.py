@@ -43,7 +43,7 @@ class PoolRebalances(RebalanceListener):
     async def assigned(
         self, committed: Mapping[TopicPartition, Committed | None]
     ) -> Mapping[TopicPartition, int]:
-        """Start at the committed offsets, and skip the records above them that are done."""
+        """Start new partitions at their committed offsets, skipping tasks that the metadata marks done."""
         wanted = {at: point.offset if point else 0 for at, point in committed.items()}
         starts = readable(wanted, await watermarks(self.context.bus, wanted))
         for at, commit in committed.items():
@@ -56,13 +56,13 @@ class PoolRebalances(RebalanceListener):
 
     @override
     async def revoked(self, partitions: Sequence[TopicPartition]) -> None:
-        """Lease the tasks in flight, and commit those that have ended."""
+        """Give up partitions: lease their running tasks, and commit the offsets of finished tasks."""
         await self.give_back([at.partition for at in partitions])
         await self.lost(partitions)
 
     @override
     async def lost(self, partitions: Sequence[TopicPartition]) -> None:
-        """Drop everything about these partitions, except tasks in flight that still get a lease."""
+        """Drop the waiting tasks of lost partitions, and cancel running ones that get no lease."""
         numbers = [at.partition for at in partitions]
         for at in partitions:
             assignment = self.assignments.pop(at.partition, None)

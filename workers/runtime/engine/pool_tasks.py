@@ -35,7 +35,10 @@ logger = logging.getLogger(__name__)
 
 @dataclass(eq=False, repr=False, kw_only=True)
 class PoolTasks:
-    """Runs the deliveries that its `starter` chooses. Each is written, retried later, or given up."""
+    """Runs each started task through the handler, and writes its outputs to Kafka.
+
+    A task that fails is retried later, moved to another worker, or written to the dead-letters topic.
+    """
 
     handler: Handler
     context: EngineContext

@@ -1,4 +1,4 @@
-"""The outputs of the last minute, kept with the state of a partition, to be written again."""
+"""Keeps a fold engine's outputs of the last minute in Redis, to write them again if a broker loses them."""
 
 from collections import deque
 from collections.abc import Sequence
@@ -17,7 +17,7 @@ MAX_BYTES = 16 * 1024 * 1024
 
 
 class _Sent(msgspec.Struct, frozen=True, array_like=True):
-    """The outputs of one batch."""
+    """The Kafka records that one batch of the fold engine has written, and when."""
 
     at: int
     """Milliseconds since the epoch."""
@@ -35,7 +35,7 @@ class RecentOutputs:
 
     @property
     def fields(self) -> Sequence[str]:
-        """The names of the stored fields, the oldest first."""
+        """The names of the Redis fields that hold the recently written records, the oldest first."""
         return [f"{PREFIX}{number}" for number, _, _ in self._kept]
 
     def take_over(self, field: str, value: bytes) -> None:
@@ -44,7 +44,7 @@ class RecentOutputs:
         self._bytes += len(value)
 
     def outputs(self, stored: Sequence[bytes | None], now: int) -> list[Outgoing]:
-        """Return the outputs in the values of `fields`, as far as they are recent."""
+        """Decode the `stored` values of the Redis `fields`, and return the records that have not expired."""
         batches = [_DECODER.decode(value) for value in stored if value is not None]
         recent = [batch for batch in batches if batch.at + self._milliseconds > now]
         return [
@@ -57,7 +57,7 @@ class RecentOutputs:
         return bool(self._kept) and self._kept[0][1] + self._milliseconds <= now
 
     def add(self, outputs: Sequence[Outgoing], now: int) -> dict[str, bytes | None]:
-        """Return the field changes that store these outputs and delete (None) the expired ones."""
+        """Return the Redis fields to write to keep these outputs. None deletes an expired field."""
         changes: dict[str, bytes | None] = {}
         # An operator would be shown a dead letter twice.
         whole = tuple(

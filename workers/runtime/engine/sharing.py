@@ -42,7 +42,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(eq=False, repr=False, kw_only=True)
 class Sharing:
-    """Lends and borrows the tasks of one engine."""
+    """Lends this worker's waiting or failed tasks to other workers, and runs the tasks that they lend."""
 
     loans: Loans
     leases: Leases
@@ -63,12 +63,18 @@ class Sharing:
     _is_due: asyncio.Event = field(default_factory=asyncio.Event)
 
     def note_first_task(self) -> None:
-        """Look for other workers at once if none is known, since the task may fail within the idle pause."""
+        """Look for other workers at once, if an idle worker gets a task and knows of none.
+
+        The task may fail, and need another worker, before the next regular look.
+        """
         if not self.peers.candidates():
             self._is_due.set()
 
     def note_end(self, delivery: Delivery) -> None:
-        """Report a free slot at once, and the end of a borrowed task."""
+        """Handle the end of a task: if it was borrowed, queue a receipt for its lender.
+
+        The sharing loop is woken if there is a receipt to send, a task to move, or a free slot to offer.
+        """
         if loan := self._borrowed.pop(delivery, None):
             receipt = Receipt(loan.holder, delivery.is_written, delivery.failed_tries)
             self.peers.outbox.append((loan.lender, receipt))
@@ -76,7 +82,7 @@ class Sharing:
             self._is_due.set()
 
     async def run(self, may_borrow: Callable[[], bool]) -> None:
-        """Share tasks until cancelled."""
+        """Exchange free slots, tasks and receipts with other workers through Redis, until cancelled."""
         limits = self.limits
         while True:
             self._time_tasks(asyncio.get_running_loop().time())

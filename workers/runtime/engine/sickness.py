@@ -1,4 +1,4 @@
-"""Decides whether a worker is sick, and when it is well again.
+"""Decides whether a worker is sick, which means that its machine makes tasks fail, and when it has recovered.
 
 A worker is sick while its disk is full. Otherwise a step must have failed here and succeeded on another
 worker, so a job that fails everywhere makes no worker sick. A flaky test or a short outage looks the same
@@ -33,7 +33,7 @@ logger = logging.getLogger(__name__)
 
 
 class _Failure(NamedTuple):
-    """A suspicion, with its job and its time on the loop's clock."""
+    """A failure for which a task has left this worker, with the task's job and the event loop's time."""
 
     suspicion: Suspicion
     job: bytes
@@ -41,7 +41,7 @@ class _Failure(NamedTuple):
 
 
 class Sickness:
-    """The evidence against one worker."""
+    """Decides whether this worker's machine is faulty, from steps that fail here and succeed elsewhere."""
 
     def __init__(self, find_fault: Callable[[], object] = lambda: None) -> None:
         """`find_fault` returns a fault that the host can see by itself, or None."""
@@ -71,7 +71,7 @@ class Sickness:
             self._confirmed.put_nowait((failure, instance))
 
     async def run(self) -> None:
-        """Judge the evidence until cancelled."""
+        """Check each step that failed here and succeeded elsewhere, to update `reason`, until cancelled."""
         well_since = float("-inf")
         while True:
             failure, instance = await self._confirmed.get()

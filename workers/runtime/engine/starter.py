@@ -17,7 +17,11 @@ logger = logging.getLogger(__name__)
 
 @dataclass(eq=False, repr=False)
 class Starter:
-    """Begins the tasks of one engine. One of the three callbacks is called for each chosen lane."""
+    """Starts the next tasks of a worker, after marking each as started in Redis (see `crash_counts`).
+
+    For each chosen task it calls one callback: `begin` to run it, `give_up` if it has killed too many
+    processes, or `later` if Redis is unavailable.
+    """
 
     lanes: Lanes
     attempts: Attempts
@@ -32,7 +36,7 @@ class Starter:
     _is_stopped: bool = False
 
     def start(self) -> None:
-        """Let every free lane take its next task, while there are slots."""
+        """Start waiting tasks, at most one for each record key, until all of the worker's slots are taken."""
         if self._is_stopped:  # a task that ends meanwhile makes room for another
             return
         while (lane := self.lanes.next()) is not None:
@@ -41,7 +45,7 @@ class Starter:
             self._noting = asyncio.create_task(self._note_all())
 
     async def settle(self, seconds: float) -> None:
-        """Wait up to `seconds` until the chosen tasks have begun, or their starts are taken back."""
+        """Wait up to `seconds` for the pending write of start marks to Redis, after which the tasks begin."""
         if self._noting is not None and not self._noting.done():
             await asyncio.wait([self._noting], timeout=seconds)
 
@@ -59,7 +63,7 @@ class Starter:
                 self._noting.result()
 
     async def take_back(self, deliveries: Sequence[Delivery]) -> None:
-        """Take back the noted starts of deliveries that do not begin here, so that they count as no crash."""
+        """Undo the start marks in Redis of tasks that will not run here, or they would count as crashed."""
         noted = [delivery for delivery in deliveries if delivery.is_noted]
         try:
             for delivery in noted:

@@ -7,7 +7,10 @@ from cachetools import LRUCache
 
 
 class StateCache[S](LRUCache[tuple[int, str], S]):
-    """States by partition and key. Only `shrink` evicts, so the states of a batch stay until it is stored."""
+    """An LRU cache of a fold engine's states, by partition and record key.
+
+    Only `shrink` evicts, so the states of a batch stay until the batch is stored.
+    """
 
     def __init__(self, count: int, size: int, weigh: Callable[[S], int]) -> None:
         """At most `count` states of `size` bytes in all, as `weigh` estimates them, survive `shrink`."""

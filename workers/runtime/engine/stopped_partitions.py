@@ -1,7 +1,7 @@
-"""Partitions that are stopped at a record that can't be read, until an operator skips it.
+"""Tracks the partitions that are stopped at a record which this version can't decode.
 
-A record that this version can't read may be readable for a later one: its partition stops there, visibly,
-until somebody upgrades, or skips it for all replicas on the log.
+A later version may be able to read the record. So the partition stops there, visibly, until somebody
+upgrades, or runs `convoy dlq skip`, which makes all replicas skip the record.
 """
 
 import logging
@@ -18,7 +18,7 @@ logger = logging.getLogger(__name__)
 
 
 class Stops:
-    """The offsets at which the partitions of one engine are stopped."""
+    """The partitions that one engine has stopped reading, each with the offset of its undecodable record."""
 
     def __init__(self, bus: Bus, dead_letters: str, health: Health, metrics: EngineMetrics) -> None:
         self._marks = SkipMarks(bus, dead_letters)
@@ -45,7 +45,7 @@ class Stops:
         self._metrics.stopped.set(len(self))
 
     async def skipped(self) -> dict[TopicPartition, int]:
-        """Remove and return the stops whose records an operator has skipped."""
+        """Remove and return the stopped partitions and offsets for which `convoy dlq skip` has been run."""
         if not self._offsets:
             return {}
         try:

@@ -1,5 +1,6 @@
-"""The projection: the files of workspaces and the states of jobs, as every reader sees them.
+"""The projection: a copy in Redis of the states of all workspaces and jobs, which every process can read.
 
-`projector` and `job_projector` fold the logs into Redis, in the fields that `workspace_layout`, `job_layout`
-and `fields` define. `protocol` declares the readers, which `workspaces`, `jobs` and `task_records` implement.
+The consumers `projector` and `job_projector`, in `workers/consumers`, fold Kafka's topics into the fields
+that `workspace_layout`, `job_layout` and `fields` define. `protocol` declares the readers, which `workspaces`
+and `task_records` implement. The reader of jobs is in `workers/job_projection`.
 """

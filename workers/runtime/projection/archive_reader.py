@@ -1,4 +1,4 @@
-"""Reads the fields of archived states from the log, and caches the latest ones in the process."""
+"""Reads states that were archived out of Redis by folding their Kafka records again, with a cache."""
 
 import asyncio
 from collections import defaultdict
@@ -30,12 +30,15 @@ MAX_REPLAYED = 32
 
 
 async def read_each[T](read: Callable[[str], Awaitable[T]], keys: Sequence[str]) -> list[T]:
-    """Read many states, so that they share requests to Redis and passes over the log."""
+    """Call `read` for all keys, `AT_ONCE` at a time, and return the results in order.
+
+    Concurrent reads share their requests to Redis, and their passes over the Kafka topic.
+    """
     return [value for some in batches(keys, AT_ONCE) for value in await asyncio.gather(*map(read, some))]
 
 
 class ArchiveReader:
-    """Replays the archived states of one projection. It writes nothing to Redis."""
+    """Computes the fields of archived states from their Kafka records. It writes nothing to Redis."""
 
     def __init__(self, fold: ArchivingFold[Any], bus: Bus) -> None:
         self._fold = fold

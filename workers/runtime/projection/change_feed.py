@@ -1,8 +1,7 @@
-"""Publishes which fields of the projection have changed, so that tasks that wait for them look at once.
+"""Announces changed fields of the projection over Redis pub/sub, so that waiting tasks wake at once.
 
-The projector publishes the names of the fields after the new state is in Redis; each worker process listens
-once. Nothing is decided from it: a message may be lost, late or doubled, and its receiver looks at the
-projection.
+The projector publishes the names of the fields after the new state is in Redis. Each worker process has one
+subscription. A message may be lost, late or doubled, so it only makes its receiver read the projection again.
 """
 
 import asyncio
@@ -60,15 +59,20 @@ class ChangeWaiters:
 
 
 class ChangeFeed:
-    """The channel of one layout of a fleet's projection, in Redis."""
+    """The Redis pub/sub channel on which the projector announces the names of changed fields.
+
+    Each version of the projection's layout has its own channel.
+    """
 
     def __init__(self, redis: Redis, prefix: str, layout: int) -> None:
         self._redis = redis
         self._name = _channel(prefix, layout)
 
     async def publish(self, fields: Sequence[str]) -> None:
-        """Publish the names of changed fields, in one request. Never raises: a task that misses them finds
-        out by looking."""
+        """Publish the names of changed fields on the Redis channel, in one request.
+
+        Errors are ignored: a task that misses the message finds the change when it next polls.
+        """
         if not fields:
             return
         with suppress(RedisError, OSError):
@@ -78,7 +82,10 @@ class ChangeFeed:
                 await pipeline.execute()
 
     async def listen(self, waiters: ChangeWaiters) -> None:
-        """Notify the waiters until cancelled. After every gap in the feed, notify all of them."""
+        """Subscribe to the Redis channel, and wake the tasks that wait for changed fields, until cancelled.
+
+        After each reconnection, all waiting tasks are woken, since messages may have been missed.
+        """
         failures = 0
         while True:
             try:
@@ -97,7 +104,7 @@ class ChangeFeed:
 
 
 async def count_listeners(redis: Redis, prefix: str, layouts: Iterable[int]) -> int:
-    """Count the worker processes that read these layouts."""
+    """Count the worker processes that subscribe to the change feeds of these versions of the projection."""
     counts = await redis.pubsub_numsub(*(_channel(prefix, layout) for layout in layouts))
     return sum(count for _, count in counts)
 

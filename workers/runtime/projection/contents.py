@@ -1,7 +1,7 @@
-"""Contents of files: from Redis, where they stay for a while, or from the log.
+"""Reads the contents of a workspace's files from a cache in Redis, or else from the `proposals` topic.
 
-A content never changes, and is named by the id of its blob. So it can be kept anywhere, and read again from
-the record that brought it.
+Contents are identified by their git blob ids, and never change. So they can be cached anywhere, and be read
+again from the proposal that holds them.
 """
 
 import asyncio
@@ -30,17 +30,17 @@ Blobs = Mapping[str, bytes]
 
 
 class BlobCache(Protocol):
-    """Keeps contents. It may lose them at any moment."""
+    """A cache of file contents, by workspace and git blob id. It may lose entries at any moment."""
 
     async def get(self, workspace: str, blobs: Sequence[str]) -> Blobs: ...
 
     async def put(self, workspace: str, contents: Blobs, seconds: int = KEEP_SECONDS) -> None:
-        """Keep these contents for `seconds`, or longer if they are read."""
+        """Cache file contents, given by blob id, for `seconds`. Reading an entry extends its life."""
         ...
 
 
 class RedisBlobs(BlobCache):
-    """Contents in Redis, by workspace, so that a workspace can be erased."""
+    """Caches file contents in Redis. Each key includes the workspace, so that a workspace can be erased."""
 
     def __init__(self, redis: Redis, prefix: str) -> None:
         self._redis = redis
@@ -71,7 +71,7 @@ class RedisBlobs(BlobCache):
 
 @dataclass(frozen=True, slots=True)
 class Contents:
-    """Finds contents, in the cache or on the log."""
+    """Reads file contents from the Redis cache, or else from their records on the `proposals` topic."""
 
     log: RecordReader
     cache: BlobCache
@@ -79,7 +79,9 @@ class Contents:
     """The reads in progress, which all callers that need the same record share."""
 
     async def fill(self, workspace: str, files: Sequence[SeenFile]) -> list[SeenFile]:
-        """Return the files with their contents, as far as these are on the log.
+        """Return the files with `content` filled in, from the cache or the `proposals` topic.
+
+        It stays None for a file that does not exist, or whose content is only in git.
 
         Raises:
             Unavailable: Redis or the broker can't be reached.
@@ -94,7 +96,7 @@ class Contents:
         ]
 
     async def cache_contents(self, record: ProposalRecord) -> None:
-        """Cache the contents of a record, so that its first readers need not read the log."""
+        """Cache the file contents of a proposal in Redis, so that their first readers need not read Kafka."""
         if contents := dict(contents_of(record)):
             with suppress(Unavailable):  # readers find them on the log
                 await self.cache.put(record.workspace, contents, UNREAD_SECONDS)

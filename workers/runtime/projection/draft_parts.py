@@ -1,4 +1,4 @@
-"""Splits a draft into records of `results`, and joins them again.
+"""Splits a coding agent's draft (its edits and conversation) into records of `results`, and joins them again.
 
 A draft takes several records if it is too large for one. A checkpoint may be stored as a delta, which copies
 the unchanged files and the earlier conversation from the draft before it.

@@ -20,7 +20,10 @@ _DIGEST_CHARS = 12
 
 
 class Stored(msgspec.Struct, frozen=True, array_like=True):
-    """The results of a task's latest round that has any, and its latest draft of any round."""
+    """The offsets on the `results` topic of a task's latest results and of its latest draft.
+
+    The results are those of the latest round that has any. The draft may be of another round.
+    """
 
     round: int = 0
     offsets: tuple[int, ...] = ()

@@ -1,4 +1,4 @@
-"""What the orchestrator and the projector of jobs have in common."""
+"""The base class of the two consumers of the `jobs` topic: the orchestrator, and the projector of jobs."""
 
 from typing import override
 

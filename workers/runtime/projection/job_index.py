@@ -1,4 +1,6 @@
-"""The index of jobs, which finds them whether they are archived or not.
+"""The index of jobs in Redis, which finds jobs by task, name, branch or owner, even if they are archived.
+
+Each entry is a name that ends with a job's id. It is listed here with what it shows about that job:
 
     ~j:JOB                  its summary
     ~t:TASK JOB             it has a task whose id begins so
@@ -68,14 +70,18 @@ def by_ref(owner: str, repository: str = "", ref: str = "") -> str:
 
 
 def by_host(repository: str, *, with_forge: bool) -> str:
-    """Return the index prefix of the jobs that have reached the host of a URL, or the forge of a clone."""
+    """Return the index prefix of the jobs that have read a repository on the same host as this URL.
+
+    With `with_forge`, the prefix finds the jobs that have used the forge there for a pull request. For a
+    local clone, its path takes the place of the host.
+    """
     host = host_part(repository)
     address = (host, with_forge) if host else repository
     return f"{INDEX}h:{ids.sha256(ascii(address).encode())[:_ID_CHARS]}{END}"
 
 
 def by_repository(repository: str) -> str:
-    """Return the index prefix of the jobs that have read a URL, or the remote of a clone."""
+    """Return the index prefix of the jobs that have read this URL, or the remote of this local clone."""
     return f"{INDEX}url:{ids.sha256(ascii(repository).encode())[:_ID_CHARS]}{END}"
 
 
@@ -112,9 +118,10 @@ def job_of(entry: str) -> str:
 
 
 def links_of(job: JobState, *, is_whole: bool = True) -> Iterator[str]:
-    """Yield the prefixes that find the jobs which this one continues, and those which continue it.
+    """Yield the index prefixes that find a job's earlier and later attempts, such as retries and follow-ups.
 
-    Unless `is_whole`, a goal that the job has carried into another workspace is followed only from there on.
+    Suppose that the job has carried a goal into another workspace. With `is_whole`, the prefixes find the
+    goal's earlier jobs too. Without it, they find the jobs of the new workspace instead.
     """
     yield by_continued(job.job_id)
     if job.spec is not None:
@@ -138,7 +145,7 @@ def _has_moved_goal(state: TaskState) -> bool:
 
 
 def dump(before: JobState | None, after: JobState) -> dict[str, bytes | None]:
-    """Return the entries that differ between two states of a job."""
+    """Return the index entries to write when a job changes from `before` to `after`. None deletes one."""
     was = before or JobState(job_id=after.job_id)
     old: dict[str, bytes] = {}
     new: dict[str, bytes] = {}

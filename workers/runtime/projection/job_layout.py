@@ -6,7 +6,7 @@
     u:JOB NUMBER    each unit
     m:JOB TASK      a copy of the messages to a task, which its worker polls
 
-So what a fact writes does not grow with the size of its job.
+So folding one record rewrites only a few small fields, however large the job is.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -86,7 +86,7 @@ def header_in(raw: bytes) -> JobHeader:
 
 
 def has_carried(header: bytes | None) -> bool:
-    """Return whether a job has begun to carry earlier goals."""
+    """Return whether a job, given by its stored header, has begun to move earlier goals onto a new commit."""
     if header is None:
         return False
     decoded: Any = _HEADERS.decode(header)
@@ -125,7 +125,10 @@ def weight_of(job: JobState) -> int:
 
 
 def dump(before: JobState | None, after: JobState) -> dict[str, bytes | None]:
-    """Return the fields that differ. For the same `after` they hold the same bytes in every process."""
+    """Return the Redis fields to write when a job changes from `before` to `after`.
+
+    For the same `after`, the fields hold the same bytes in every process.
+    """
     was = before or JobState(job_id=after.job_id)
     job_id = after.job_id
     own = {field.name: getattr(after, field.name) for field in _OWN}
@@ -157,10 +160,10 @@ async def load_all(job_ids: Sequence[str], read: ReadFields) -> Mapping[str, Job
 
 
 async def load(job_id: str, read: ReadFields) -> JobState:
-    """Return a job from its fields, or an empty one.
+    """Read a job's fields through `read`, and return its state; an empty state if the job is not stored.
 
     Raises:
-        TornState: some are missing.
+        TornState: some of the job's fields are missing.
     """
     (raw,) = await read([job_field(job_id)])
     while raw is not None:

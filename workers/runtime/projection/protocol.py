@@ -1,7 +1,8 @@
-"""Readers of the projection: workspaces and stored results.
+"""The interfaces for reading workspaces and the stored results of tasks from the projection in Redis.
 
-A snapshot is read at one moment and names its contents, which never change. The projection may be a moment
-behind `proposals`; a reader that must see a change names it, and waits.
+A snapshot's list of files is read atomically, and names their contents by blob ids, so it stays consistent.
+The projection may lag behind the `proposals` topic. A reader that must see a certain change passes its
+number, and waits for it.
 """
 
 from collections.abc import Mapping, Sequence
@@ -34,7 +35,7 @@ from codeconvoy.workers.runtime.bus.forgotten import Ends
 
 @dataclass(frozen=True, slots=True)
 class SeenFile:
-    """A file of a snapshot."""
+    """One version of a file in a workspace: its path, blob and last change, and perhaps its content."""
 
     path: str
     entry: Entry | None = None
@@ -49,7 +50,7 @@ class SeenFile:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """Files as a change left them."""
+    """Some files of a workspace, as they were after the change with this `number`."""
 
     number: int
     """The number of the last change that the snapshot includes."""
@@ -58,7 +59,7 @@ class Snapshot:
 
 
 class Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
-    """A change of a workspace, without contents."""
+    """A proposal that has landed in a workspace: its number, author and files, without their contents."""
 
     number: int
     offset: int
@@ -107,7 +108,7 @@ class Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
 
 @dataclass(frozen=True, slots=True)
 class WorkspaceView:
-    """A workspace as a whole."""
+    """The overall state of a workspace, without its files: its base, last change, gate and publication."""
 
     name: str
     base: Base
@@ -122,18 +123,22 @@ class WorkspaceView:
 
     @property
     def has_pull_request(self) -> bool:
-        """Whether its branch was pushed for a pull request."""
+        """Whether the workspace's result branch has been pushed for a pull request."""
         link = self.published.pull_request if self.published else None
         return link is not None and bool(link.commit)
 
     @property
     def is_for_forge(self) -> bool:
-        """Whether all work in it gets pushed, since it has a pull request or is to get one."""
+        """Whether the workspace's changes get pushed to a forge, for an existing or future pull request."""
         return self.base.is_for_forge or self.has_pull_request
 
     @property
     def publishable(self) -> int | None:
-        """The last change that its branch may get; None: any. A pull request's never holds a warm tip."""
+        """The number of the last change that may be written to the result branch; None if there is no limit.
+
+        The branch of a pull request is stricter: its tip must have passed the check from scratch, and not
+        only in a warm run.
+        """
         return self.gate.pushable if self.is_for_forge else self.gate.publishable
 
 
@@ -141,8 +146,10 @@ class WorkspaceFiles(Protocol):
     """Reads what the gate, merges and checkouts need of a workspace. Every call may raise Unavailable."""
 
     async def view(self, workspace: str) -> WorkspaceView | None:
-        """Return the workspace, or None if it has not been begun, or the projection has not read that yet.
-        Until `base.missing` is 0 it is not open."""
+        """Return a workspace's overall state; None if the workspace does not exist in the projection yet.
+
+        While `base.missing` is not 0, the workspace is still being opened.
+        """
         ...
 
     async def catch_up(self, workspace: str) -> None:
@@ -150,16 +157,18 @@ class WorkspaceFiles(Protocol):
         ...
 
     async def forgotten_at(self, workspace: str) -> Ends:
-        """Return the ends of the logs when a workspace of this name was last erased; empty if none was.
+        """Return Kafka's end offsets from when a workspace of this name was last erased; empty if none was.
 
-        Whatever was queued or cached under the name before then belongs to another workspace.
+        Anything that was queued or cached under the name before these offsets belongs to the erased
+        workspace.
         """
         ...
 
     async def snapshot(self, workspace: str, paths: Sequence[str], after: int = 0) -> Snapshot:
-        """Return these files with their contents, all as of one change.
+        """Return these files of a workspace with their contents, all as of the same change.
 
-        It waits until the snapshot holds the change `after`. Files that don't exist are answered as absent.
+        The call waits until the projection has the change number `after`. A file that does not exist is
+        returned without an `entry`.
 
         Raises:
             Unavailable: the projection is too far behind, or is being rebuilt.
@@ -167,7 +176,7 @@ class WorkspaceFiles(Protocol):
         ...
 
     async def entries(self, workspace: str, paths: Sequence[str]) -> Snapshot:
-        """Return the files at the projection's current position, without their contents (see `contents`)."""
+        """Return the current blob ids and modes of a workspace's files. `contents` adds their bytes."""
         ...
 
     async def changes(self, workspace: str, since: int = 0, until: int | None = None) -> Sequence[Change]:
@@ -180,39 +189,51 @@ class WorkspaceFiles(Protocol):
         ...
 
     async def contents(self, workspace: str, files: Sequence[SeenFile]) -> Sequence[SeenFile]:
-        """Return the same files with their contents, as far as these are on the log."""
+        """Return these files with `content` filled in, unless a file's content is only in git."""
         ...
 
     async def round(self, workspace: str, task_id: str) -> Round:
-        """Return the latest round of a task that `proposals` knows, with its answer if it has one."""
+        """Return a task's latest round (attempt) on the `proposals` topic, with its outcome if it has one."""
         ...
 
     async def load(self, workspace: Workspace, needs: RequiredKeys) -> Workspace:
-        """Add the parts that a workspace's state lacks for folding a record, as they are now."""
+        """Return a partly loaded workspace with the files, names, rounds and jobs in `needs` added.
+
+        They are read from the projection as it is now. Parts that are already loaded are kept.
+        """
         ...
 
     async def has_ended(self, workspace: str, job_id: str) -> bool:
-        """Whether the job is closed: nothing of it lands any more."""
+        """Return whether a job has ended in this workspace, so that its proposals can't land any more."""
         ...
 
     async def cache_contents(self, record: ProposalRecord) -> None:
-        """Cache the contents of a record that is about to be written."""
+        """Cache the file contents of a proposal in Redis, before the proposal is written to Kafka."""
         ...
 
 
 class Workspaces(WorkspaceFiles, Protocol):
-    """Also reads what only the projection has, and a stack of queued proposals lacks."""
+    """Reads workspaces from the projection: their files, and also their names, index and base trees.
+
+    The gate's stack of queued proposals implements only the base class, `WorkspaceFiles`.
+    """
 
     async def moved_series(self, repository: str, ref: str) -> Sequence[str]:
-        """Return the first names of the series whose workspaces have moved to a repository and a ref."""
+        """Return the series of workspaces that work for this repository and ref, but are named after another.
+
+        A series (NAME, NAME-2, NAME-3) is identified by its first name.
+        """
         ...
 
     async def numbers(self, prefix: str, limit: int) -> Sequence[int]:
-        """Return the highest numbers of the workspaces with a prefix in `workspace_index`, descending."""
+        """Return the numbers (3 for NAME-3) of up to `limit` workspaces of a series, the highest first.
+
+        `prefix` selects the workspaces, and comes from `workspace_index`.
+        """
         ...
 
     async def names(self) -> Sequence[str]:
-        """Return all workspaces, sorted."""
+        """Return the names of all workspaces, sorted."""
         ...
 
     async def is_forgotten(self, workspace: str) -> bool:
@@ -220,31 +241,41 @@ class Workspaces(WorkspaceFiles, Protocol):
         ...
 
     async def changed_at(self, workspace: str, paths: Sequence[str]) -> Sequence[int | None]:
-        """Return when the fleet last changed each path, without reading the log. An empty path means any."""
+        """Return the time of the fleet's last change to each path; None if it has never changed the path.
+
+        An empty path stands for any file of the workspace. Commits that were imported from git don't count.
+        """
         ...
 
     async def listings(self, base: Base, limit: int) -> Sequence[TreeListing]:
-        """Return the whole listings of a base's repository, the latest first."""
+        """Return the Kafka offsets of up to `limit` whole file lists of `base`'s repository, latest first.
+
+        A new workspace can refer to such a list, and record only how its own base tree differs.
+        """
         ...
 
     async def listed_files(self, listing: TreeListing) -> ListedFiles:
-        """Read a listing, also if its workspace was forgotten."""
+        """Read a base tree's list of files from the `proposals` topic, even if its workspace was erased."""
         ...
 
     async def unlisted(self, workspace: str, paths: Sequence[str]) -> Sequence[BaseListed]:
-        """Return the parts of the base tree that the fold lacks to decide a proposal for these paths."""
+        """Return the records to write before a proposal for these paths, with their entries in the base tree.
+
+        Only a workspace that shares another's list of files needs these: its own state lacks the paths that
+        no proposal has touched yet. For any other workspace the result is empty.
+        """
         ...
 
 
 class Records(Protocol):
-    """Finds whole records of tasks. Every call may raise Unavailable."""
+    """Reads a task's stored results, drafts and proposals from Kafka. Every call may raise Unavailable."""
 
     async def results(self, workspace: str, task_id: str, round_: int) -> Sequence[ProposalRecord]:
         """Return the results of a round from the `results` log, in order. There are several if its proposal
         was merged.
 
         Raises:
-            Unavailable: the index has not reached the end yet that the log had before this call.
+            Unavailable: the index in Redis has not caught up with the `results` topic in time.
         """
         ...
 

@@ -15,7 +15,7 @@ READ_SECONDS = 10.0
 
 @dataclass(frozen=True, slots=True)
 class RecordReader:
-    """Reads records that some projection has pointed to. Every call may raise Unavailable."""
+    """Reads single records of `proposals` and `results` by offset. Every call may raise Unavailable."""
 
     reader: Reader
     codec: Codec

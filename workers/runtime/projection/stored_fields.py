@@ -27,8 +27,10 @@ Fields = Sequence[bytes | None]
 
 @dataclass(frozen=True, slots=True)
 class StoredFields:
-    """The fields of one projection. It can't be read while it is being rebuilt: half of it would look like
-    an earlier state."""
+    """Reads the Redis fields of one projection, including those of archived states.
+
+    Reads wait while the projection is being rebuilt, since a half-built one would look like an earlier state.
+    """
 
     store: StateStore
     seconds: float = WAIT_SECONDS
@@ -51,15 +53,15 @@ class StoredFields:
         *,
         key: str | None = None,
     ) -> Fields:
-        """Fields of a partition, all as of one moment.
+        """Return the values of a partition's Redis fields, read atomically once the projection is ready.
 
         Args:
-            is_enough: whether the projection is far enough, by the next offset that it reads and the fields.
+            is_enough: gets the projection's next offset and the values, and returns False to keep waiting.
             wanted: describes that condition in the error message.
             key: the state that the fields are part of, if it may be archived.
 
         Raises:
-            Unavailable: it does not get so far in time, or Redis can't be reached.
+            Unavailable: the projection is not ready in time, or Redis can't be reached.
         """
         is_live = False
 
@@ -85,9 +87,10 @@ class StoredFields:
         raise Unavailable("projection", f"it {state} after {self.seconds:.0f} s", remedy)
 
     async def locate(self, partitions: int, keys: Sequence[str]) -> tuple[StoredFields, Sequence[str]]:
-        """Prepare to read many states once. Return a reader for that, and the keys in the order of the log.
+        """Look up which of many states are archived, so that they can be read in one pass over Kafka.
 
-        In any other order, each archived state would cost a seek.
+        Return a copy of this reader that remembers their offsets, and the keys in the order in which to read
+        them. In any other order, each archived state would cost a seek.
         """
         if len(keys) < MANY_STATES:
             return self, keys

@@ -1,4 +1,4 @@
-"""Finds the whole records of tasks: stored results, by the projector's index, and proposals."""
+"""Reads a task's stored results, drafts and proposals from Kafka. Redis has the results' offsets."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""Reads the listings of base trees from the log, and caches the latest ones in the process."""
+"""Reads the list of files of a workspace's base commit from the `proposals` topic, and caches it."""
 
 import asyncio
 from weakref import WeakValueDictionary
@@ -15,14 +15,14 @@ _EMPTY_WEIGHT = 10
 
 
 class TreeListings:
-    """The listings of one log. They never change."""
+    """Reads the file lists of base commits from the `proposals` topic, and caches them. They never change."""
 
     def __init__(self) -> None:
         self._cache = LRUCache[TreeListing, ListedFiles](CACHED_FILES, _weigh)
         self._reading = WeakValueDictionary[TreeListing, asyncio.Lock]()
 
     async def read(self, log: RecordReader, listing: TreeListing) -> ListedFiles:
-        """Return the files of a listing.
+        """Return the files of a base commit, from the cache or from the records at the listing's offsets.
 
         Raises:
             Unavailable: the log can't be read, or has lost the records.

@@ -1,4 +1,4 @@
-"""Relates the changes of `convoy undo` to those that they take back."""
+"""Works out which earlier changes of a workspace, and which files, a `convoy undo` has reverted."""
 
 from collections import defaultdict
 from collections.abc import Sequence
@@ -10,7 +10,7 @@ from codeconvoy.workers.runtime.projection.protocol import Change
 
 
 def is_undo(change: Change) -> bool:
-    """Return whether a user has asked for a revert. A job also reverts the work that its reviewers reject."""
+    """Return whether a change is a revert by `convoy undo`, and not a job's revert of rejected work."""
     return bool(change.reverts) and not change.job_id
 
 
@@ -19,7 +19,7 @@ def is_undo_across_moves(change: Change) -> bool:
 
 
 def takes_back(undo: Change, earlier: Change) -> bool:
-    """Return whether a change of `convoy undo` is aimed at an earlier change."""
+    """Return whether `undo` is a change of `convoy undo` that reverts the task or job behind `earlier`."""
     if not is_undo(undo) or earlier.commit or earlier.number > undo.number:
         return False
     if undo.reverted_tasks:

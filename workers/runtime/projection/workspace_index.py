@@ -1,4 +1,7 @@
-"""The index of the workspaces that jobs have chosen, which form series: NAME, NAME-2, NAME-3.
+"""The index in Redis by which a job finds a workspace. Workspaces form series: NAME, NAME-2, NAME-3.
+
+Each entry ends with a workspace's name. DIGEST is a hash of what is searched for, such as a series and an
+owner.
 
     ~s:DIGEST RANK NAME     the workspace has the properties that the digest stands for
     ~s:DIGEST FIRST NAME    it works for this repository and ref, but its series is named after others
@@ -57,7 +60,10 @@ def number_in(entry: str) -> int:
 
 
 def place_of(name: str) -> tuple[str, int]:
-    """Return the first name of a workspace's series, and its number there."""
+    """Split a workspace's name into its series and its number there.
+
+    For example, `shop-1a2b3c-3` gives `("shop-1a2b3c", 3)`. A name without such a suffix has the number 1.
+    """
     if match := _NUMBERED.fullmatch(name):
         return match[1], int(match[2])
     return name, 1

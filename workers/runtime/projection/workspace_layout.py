@@ -57,7 +57,7 @@ PART_BYTES = 500
 
 
 class _Part(NamedTuple):
-    """One of a workspace's maps."""
+    """Describes how one mapping of a workspace (files, names, rounds or jobs) is stored in Redis fields."""
 
     name: str
     """The field of `Workspace` and of `RequiredKeys`."""
@@ -76,7 +76,7 @@ _PARTS = (
 
 
 class Head(msgspec.Struct, frozen=True, array_like=True):
-    """A workspace without its maps."""
+    """A workspace's state without its files, names, rounds and jobs. It is stored in one Redis field."""
 
     base: Base | None = None
     changes: int = 0
@@ -92,7 +92,7 @@ class Head(msgspec.Struct, frozen=True, array_like=True):
 
 
 class WorkspaceFold[S](ArchivingFold[S]):
-    """Base of the consumers of `proposals`, which all store a workspace in these fields."""
+    """Base class of the consumers of `proposals`, which all store a workspace in the same Redis fields."""
 
     @override
     def key_of(self, field: str) -> str | None:
@@ -148,7 +148,11 @@ def name_field(workspace: str, key: str) -> str:
 
 
 def value_in_tree(tree: BaseTree, field: str) -> bytes | None:
-    """Return the value that a field would have if the state had all of this base tree."""
+    """Return the value of a file's or a name's Redis field according to the base tree; None if it has none.
+
+    A workspace that shares another's list of files stores no fields for the paths that no proposal has
+    touched.
+    """
     kind, _, key = field.split(":", 2)
     if kind == "n":
         return _pack(spellings_of(tree.name(key)))
@@ -195,7 +199,7 @@ def weight_of(workspace: Workspace) -> int:
 
 
 def dump(before: Workspace | None, after: Workspace) -> dict[str, bytes | None]:
-    """Return the fields that differ between two states of a workspace."""
+    """Return the Redis fields to write when a workspace changes from `before` to `after`; None deletes."""
     changes: dict[str, bytes | None] = {}
     for part in _PARTS:
         was = getattr(before, part.name) if before is not None else None
@@ -214,7 +218,10 @@ def dump(before: Workspace | None, after: Workspace) -> dict[str, bytes | None]:
 async def load_for(
     proposals: ReadAhead[ProposalRecord], wanted: Mapping[str, Wanted[Workspace]], read: ReadFields
 ) -> Mapping[str, Workspace]:
-    """Read what workspaces of one partition lack for the records that are folded next: see `FoldConsumer`."""
+    """Load from Redis the parts of workspaces that their next records on `proposals` need.
+
+    This implements `FoldConsumer.load`. Workspaces that lack nothing are left out of the result.
+    """
     asked = {
         name: (request.state, [*map(required_keys, proposals.peek(request.records))])
         for name, request in wanted.items()
@@ -225,10 +232,10 @@ async def load_for(
 async def load(
     wanted: Mapping[str, tuple[Workspace | None, Sequence[RequiredKeys]]], read: ReadFields
 ) -> Mapping[str, Workspace]:
-    """Read what workspaces of one partition lack for some records.
+    """Load from Redis the files, names, rounds and jobs that some workspaces of one partition lack in memory.
 
     Args:
-        wanted: by name, the workspace as far as it is in memory, and what each record looks at.
+        wanted: by name, the workspace as far as it is in memory, and the keys that each record needs.
 
     Returns:
         The workspaces with their missing parts. Those that lacked nothing are left out.

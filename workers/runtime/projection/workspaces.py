@@ -54,7 +54,11 @@ class StoredWorkspaces(Workspaces):
     trees: TreeListings = field(default_factory=TreeListings, kw_only=True)
 
     async def locate(self, names: Sequence[str]) -> tuple[StoredWorkspaces, Sequence[str]]:
-        """Prepare to read many workspaces once: see `StoredFields.locate`."""
+        """Look up which of many workspaces are archived, so that they can be read in one pass over Kafka.
+
+        Return a copy of this reader that remembers their offsets, and the names in the order in which to read
+        them.
+        """
         fields, ordered = await self.fields.locate(self.partitions, names)
         return replace(self, fields=fields), ordered
 

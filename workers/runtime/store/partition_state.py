@@ -148,7 +148,7 @@ class Loaded:
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """The changes of one batch to one partition."""
+    """The Redis fields that folding one batch changes in a partition, with its old and new offset."""
 
     partition: int
     expected: int
@@ -161,27 +161,30 @@ class Write:
 
 class StateStore(Protocol):
     async def take(self, partition: int, owner: str) -> int:
-        """Make `owner` the owner of the partition, and return its offset M (0: no state)."""
+        """Record `owner` as the partition's owner, and return the next offset to fold; 0 without a state."""
         ...
 
     async def load(self, partition: int, fields: Sequence[str]) -> Loaded:
-        """Return some fields, and the M and owner that they were read with."""
+        """Read some fields of a partition atomically, together with its stored offset and owner."""
         ...
 
     async def load_all(self, wanted: Mapping[int, Sequence[str]]) -> Mapping[int, Loaded]:
-        """Load fields outside the index. Each partition is read atomically, but not all at once."""
+        """Read fields of several partitions. Each partition is read atomically, but not all at once.
+
+        Fields of the index, whose names begin with `~`, can't be read this way.
+        """
         ...
 
     async def commit(self, owner: str, writes: Sequence[Write]) -> None:
-        """Write the fields and the new M of each partition: a partition's all or nothing.
+        """Write the changed fields and the new offset of each partition, atomically for each partition.
 
         Raises:
-            PartitionLost: the stored M or owner of one is another; nothing was written to that one.
+            PartitionLost: a partition has another offset or owner than expected, and was not written.
         """
         ...
 
     async def discard(self, partition: int, owner: str) -> None:
-        """Forget the partition's state, if it is this owner's."""
+        """Delete all stored states of a partition, unless it has another owner by now."""
         ...
 
     def scan(self, partition: int, prefix: str) -> AsyncIterator[tuple[str, bytes]]:
@@ -191,13 +194,16 @@ class StateStore(Protocol):
     async def find(
         self, partition: int, prefixes: Sequence[str], limit: int | None = None
     ) -> Mapping[str, bytes]:
-        """Return the fields of the index that start with these prefixes; for each, the first `limit`."""
+        """Return a partition's index entries that start with the prefixes, at most `limit` per prefix."""
         ...
 
     async def find_live(
         self, count: int, prefixes: Sequence[str], limit: int | None = None
     ) -> Mapping[str, bytes] | None:
-        """Do what `find` does for `count` partitions in one request. Return None unless all are live."""
+        """Return the index entries with these prefixes from all `count` partitions, in one request.
+
+        Return None if a partition is not marked live, which means that its fold has not caught up yet.
+        """
         ...
 
     async def fields(self, partition: int) -> Mapping[str, bytes]:
@@ -206,12 +212,12 @@ class StateStore(Protocol):
 
 
 async def load_live_marks(store: StateStore, count: int) -> Mapping[int, Loaded]:
-    """Load each of `count` partitions with one field, which is None unless the partition is live."""
+    """Read the `@live` field of all `count` partitions. It is None until a partition's fold has caught up."""
     return await store.load_all(dict.fromkeys(range(count), (LIVE,)))
 
 
 def state_key(prefix: str, name: str, partition: int) -> str:
-    """Return the Redis key of the hash with a partition's states and its M: one slot of a cluster."""
+    """Return the Redis key of a partition's hash. Its braces keep related keys in one cluster slot."""
     return f"{{{prefix}:{name}:{partition}}}"
 
 
@@ -337,8 +343,11 @@ class RedisStore(StateStore):
                 await pipeline.execute()
 
     async def switch(self, partition: int) -> int | None:
-        """Replace the hash with the shadow if both have the same offset; otherwise return the offset to
-        reach. The engine that folds the partition then reloads it."""
+        """Replace a partition's states with their rebuilt copy, the shadow, if both are at the same offset.
+
+        Return None if that was done: the engine that folds the partition then reloads it. Otherwise return
+        the offset that the shadow has to reach.
+        """
         keys = self._keys(partition) + self._keys(partition, shadow=True)
         with unavailable_on_error():
             answer = await self._switch(keys=keys, args=[])
@@ -347,15 +356,19 @@ class RedisStore(StateStore):
         return None
 
     async def put(self, partition: int) -> bool:
-        """Replace the hash with the shadow, unless the hash is live and ahead: readers never see an older
-        state. The engine that folds the partition notices that it has lost it, and reloads it."""
+        """Replace a partition's states with their rebuilt copy, the shadow. Return whether that was done.
+
+        It is not done if readers use the current states and those are ahead, so that readers never see an
+        older state. After a replacement, the engine that folds the partition notices that it has lost it, and
+        reloads it.
+        """
         keys = self._keys(partition) + self._keys(partition, shadow=True)
         with unavailable_on_error():
             return bool(await self._put(keys=keys, args=[]))
 
 
 class _ShadowStore(RedisStore):
-    """The shadow hashes of a store, while a rebuild fills them."""
+    """A store that uses the keys `<key>:shadow`, so that a rebuild can fill them while the fleet runs."""
 
     def key(self, partition: int, shadow: bool = True) -> str:
         return super().key(partition, shadow=True)
@@ -413,7 +426,7 @@ def _check_written(owner: str, write: Write, answer: Sequence[bytes]) -> None:
 
 
 class MemoryStore(StateStore):
-    """States in memory: those of a stopped fleet, or of a simulation, which can lose them on purpose."""
+    """A `StateStore` in memory, for a stopped fleet's states, or a simulation that loses them on purpose."""
 
     def __init__(self, hashes: Mapping[int, dict[str, bytes]] | None = None) -> None:
         self._hashes = dict(hashes or {})

@@ -25,7 +25,7 @@ Values = Sequence[bytes | None]
 
 
 def field_bytes(name: str) -> bytes:
-    """Return the name of a field in Redis. It may hold the key of a foreign record that is not UTF-8."""
+    """Encode a field's name for Redis. It may include a foreign record's key, which need not be UTF-8."""
     return name.encode("utf-8", "surrogateescape")
 
 
@@ -39,7 +39,10 @@ def batches[T](whole: Sequence[T], size: int) -> Iterator[Sequence[T]]:
 
 
 def in_parts(read: ReadFields) -> ReadFields:
-    """Split reads into parts of at most `MAX_FIELDS`. Only each part is atomic."""
+    """Wrap a function that reads Redis fields, so that it asks for at most `MAX_FIELDS` at a time.
+
+    Each part is read atomically, but the whole is not.
+    """
 
     async def read_parts(fields: Sequence[str]) -> Sequence[bytes | None]:
         values: list[bytes | None] = []
@@ -70,7 +73,7 @@ class _Answer:
 
 @dataclass(frozen=True, slots=True)
 class _Asked:
-    """Fields of one hash, and where in its answer they go."""
+    """A pending read of some fields of one Redis hash. Its values become part `number` of `answer`."""
 
     key: str
     fields: Sequence[str]
@@ -79,7 +82,7 @@ class _Asked:
 
 
 class BatchedReads:
-    """Collects concurrent reads, and sends them as one request."""
+    """Collects concurrent reads of Redis hashes, and sends them as one pipeline."""
 
     def __init__(self, redis: Redis) -> None:
         self._redis = redis
@@ -87,7 +90,9 @@ class BatchedReads:
         self._asking: asyncio.Task[None] | None = None
 
     async def read(self, wanted: Sequence[tuple[str, Sequence[str]]]) -> Sequence[Values]:
-        """Return the values of fields of some hashes: each hash's as of one moment after this call.
+        """Return the values of the wanted fields, for each pair of a hash's key and field names.
+
+        Each hash is read atomically, by a request that is sent after this call.
 
         Raises:
             Unavailable: Redis can't be reached.

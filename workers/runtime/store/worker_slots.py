@@ -15,13 +15,19 @@ KEEP_SECONDS = 40
 
 @dataclass(frozen=True, slots=True)
 class WorkerSlots:
-    """A sorted set for each queue. A member is `SLOTS WORKER`, and its score is the time of its expiry."""
+    """Counts the task slots of each queue's running workers, in one sorted set in Redis per queue.
+
+    A member is `SLOTS WORKER`, and its score is the time of its expiry.
+    """
 
     redis: Redis
     prefix: str
 
     async def report(self, queue: str, worker: str, slots: int, seconds: int = KEEP_SECONDS) -> None:
-        """Count a worker for the next seconds. The count is only advice, so an outage is ignored."""
+        """Record that a worker offers `slots` on a queue for the next `seconds`.
+
+        Errors of Redis are ignored, since the count is only advice.
+        """
         now = time.time()
         commands = self.redis.pipeline()
         commands.zadd(self._key(queue), {f"{slots} {worker}": now + seconds})

@@ -66,7 +66,10 @@ class BrokerCheck:
         return None
 
     def ask(self, client: Client, behind: float = 0.0) -> KafkaError | None:
-        """Ask the broker for a topic's metadata; the error if there is no answer."""
+        """Ask the broker for a topic's metadata. Return the error if that fails, and otherwise None.
+
+        `behind` adds seconds to the timeout, for a request that waits behind a pending fetch.
+        """
         try:
             metadata = client.list_topics(self._topic, timeout=ANSWER_SECONDS + behind)
         except KafkaException as error:

@@ -38,7 +38,7 @@ Client = KafkaConsumer | KafkaProducer | KafkaReader
 
 
 class KafkaBus(Bus):
-    """Makes the clients of one broker.
+    """Creates the consumers, producers and readers of one Kafka cluster, and closes them at the end.
 
     `settings` are librdkafka's (`bootstrap.servers`, `security.protocol`, `sasl.password`,
     `group.protocol`, …); they can't override the settings that correctness depends on. `answer_seconds` is
@@ -103,7 +103,7 @@ class KafkaBus(Bus):
 
     @override
     async def close(self) -> None:
-        """Close consumers first, so that they can write while they leave."""
+        """Close all clients. Producers are last, since a consumer may write while it leaves its group."""
         order = sorted(self._clients, key=lambda client: isinstance(client, KafkaProducer))
         self._clients.clear()
         for client in order:

@@ -105,7 +105,10 @@ _PRODUCERS_ONLY = (
 
 
 def consumer_settings(overrides: Mapping[str, str], group: str, client_id: str) -> Settings:
-    """Settings of a group member. Those that correctness depends on can't be overridden."""
+    """Return librdkafka's settings for a member of a consumer group: the defaults, with `overrides`.
+
+    Settings that correctness depends on, such as `enable.auto.commit=false`, can't be overridden.
+    """
     rules: Settings = dict(_CONSUMER_RULES)
     tunable: Settings = {**_ALL, **_CONSUMER, **_MEMBER}
     if overrides.get("group.protocol", "classic") == "classic":
@@ -122,7 +125,10 @@ def reader_settings(overrides: Mapping[str, str]) -> Settings:
 
 
 def producer_settings(overrides: Mapping[str, str], client_id: str) -> Settings:
-    """Return the settings of a producer, which limit the wait for an acknowledgement."""
+    """Return librdkafka's settings for a producer: the defaults, with `overrides`.
+
+    Idempotence, `acks=all` and the partitioner can't be overridden.
+    """
     return {**_ALL, **_PRODUCER, **_for_producers(overrides), **_PRODUCER_RULES, "client.id": client_id}
 
 
@@ -139,7 +145,10 @@ def _for_producers(overrides: Mapping[str, str]) -> Settings:
 
 
 class Complaints:
-    """The last error of a client's `error_cb`. Some errors, such as a wrong password, show only there."""
+    """A Kafka client's `error_cb`, which keeps the last error in order to explain a failed request.
+
+    Some causes, such as a wrong password, are reported only to this callback.
+    """
 
     def __init__(self, settings: Mapping[str, Any], answer_seconds: float = PATIENCE_SECONDS) -> None:
         self._servers = settings.get("bootstrap.servers")
@@ -153,7 +162,7 @@ class Complaints:
             self._reason = error.str()
 
     def ask[T](self, client: AdminClient | Consumer, question: Callable[[], T], subject: str = "") -> T:
-        """Ask the broker a question through this client.
+        """Call `question`, which sends a request to the broker through `client`, and return its result.
 
         Retriable errors are retried for `RETRY_SECONDS`, unless the broker seems to be unreachable.
 
@@ -208,8 +217,10 @@ class Complaints:
         return self._answer_seconds
 
     def unavailable(self, error: KafkaError, subject: str = "") -> Unavailable:
-        """Return the error to raise when the broker did not answer, or refused. `subject` names the
-        requested resource."""
+        """Turn Kafka's error into an `Unavailable` (or `Forbidden`) with a reason and a remedy for the user.
+
+        `subject` names the requested resource or action, such as `creating topics`.
+        """
         service = f"Kafka at {self._servers}"
         if error.code() in DENIED:
             remedy = "Grant the right: `convoy acl` lists what each process needs"
@@ -235,7 +246,7 @@ def persist[T](call: Callable[[], T], seconds: float) -> T:
 
 
 def raise_errors(partitions: list[KafkaPartition]) -> list[KafkaPartition]:
-    """Return the partitions of an answer, or raise the first error among them as a KafkaException."""
+    """Raise a KafkaException if one of the partitions in a response has an error; otherwise return them."""
     for partition in partitions:
         if partition.error is not None:
             raise KafkaException(partition.error)
@@ -243,7 +254,7 @@ def raise_errors(partitions: list[KafkaPartition]) -> list[KafkaPartition]:
 
 
 def as_bus_error(error: KafkaError) -> BusError:
-    """Return the error to raise if the client can't recover by itself."""
+    """Wrap a Kafka error from which the client can't recover by itself in a `BusError`."""
     return BusError(f"{error.name()}: {error.str()}")
 
 
@@ -314,10 +325,10 @@ def from_kafka(partition: KafkaPartition) -> TopicPartition:
 
 
 class OwnerThread:
-    """The one thread that calls a Consumer, and the requests that wait for it.
+    """The one thread that may call a confluent-kafka Consumer, with a queue of the calls that wait for it.
 
-    A request made with `nested=False` (poll, close) never runs inside another one; all others are
-    also served while a poll has nothing to do or a rebalance callback waits for its listener.
+    A request made with `nested=False` (poll, close) never runs inside another request. All other requests are
+    also served while a poll has nothing to do, or a rebalance callback waits for its listener.
     """
 
     def __init__(self, name: str) -> None:
@@ -331,7 +342,7 @@ class OwnerThread:
         self._thread.start()
 
     def call[T](self, work: Callable[[], T], *, nested: bool = True) -> Future[T]:
-        """Run `work` on the thread; the future has its result."""
+        """Queue `work` for the Kafka consumer's own thread, and return a future of its result."""
         future: Future[T] = Future()
 
         def run() -> None:
@@ -353,12 +364,18 @@ class OwnerThread:
         return await asyncio.shield(asyncio.wrap_future(self.call(work, nested=nested)))
 
     def serve_waiting(self) -> None:
-        """Run the waiting requests that may be nested. Call it on the thread, within a request."""
+        """Run the queued calls that may be nested, so that a long poll does not hold them up.
+
+        Call this only on the consumer's own thread, from within another request.
+        """
         while not self._requests.empty():
             self._serve_one()
 
     def serve_until(self, done: Future[Any]) -> None:
-        """Run nested requests until `done`. Call it on the thread, within a callback."""
+        """Run queued calls that may be nested, such as commits, until the future `done` has a result.
+
+        Call this only on the consumer's own thread, from within a rebalance callback.
+        """
         done.add_done_callback(lambda _: self._requests.put(None))
         while not done.done():
             self._serve_one()

@@ -1,6 +1,7 @@
 """A member of a consumer group on Kafka.
 
-confluent-kafka gates a Consumer across threads, so one thread owns it. Its callbacks are in `rebalances`.
+confluent-kafka restricts the use of a Consumer from several threads, so all calls run on one thread of its
+own (`OwnerThread`). The consumer's callbacks are in `rebalances`.
 """
 
 import asyncio

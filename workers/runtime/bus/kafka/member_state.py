@@ -28,7 +28,7 @@ class MemberState:
     failure: BaseException | None = None
 
     def start_at(self, offsets: Mapping[TopicPartition, int]) -> None:
-        """Begin a new epoch of these partitions."""
+        """Record the offsets at which partitions are read from now on, and drop their buffered records."""
         self.forget(offsets)
         for at, offset in offsets.items():
             self.starts[at] = offset
@@ -43,7 +43,7 @@ class MemberState:
         self.failure = self.failure or error
 
     def attempt(self, call: Callable[[], None]) -> None:
-        """Call the client, and keep its error for the next poll.
+        """Run a call of the Kafka client. If it fails, store the error, which the next poll raises.
 
         A callback must not raise: the client turns the error into something that is not an exception (2.16),
         which would end the thread, and nobody would poll again.

@@ -1,7 +1,7 @@
 """A producer on Kafka.
 
-An idempotent producer that waits for all replicas in sync. Each record is acknowledged, or reported as not
-acknowledged after `delivery.timeout.ms`, during which librdkafka retries it. Delivery reports come on a
+The producer is idempotent, and waits for all in-sync replicas. Each record is acknowledged, or reported as
+not acknowledged after `delivery.timeout.ms`, during which librdkafka retries it. Delivery reports come on a
 thread of its own. That thread also destroys the client, which blocks until librdkafka's threads have ended.
 A client that is only dropped is destroyed wherever its last reference goes, which may be the event loop.
 """
@@ -67,20 +67,20 @@ class _PendingWrite:
                 self._answers.put(self)
 
     def resolve(self) -> None:
-        """Resolve the answer. Call it on the event loop."""
+        """Complete the future `answer` with the write's error, or None. Call this on the event loop."""
         if not self.answer.done():
             self.answer.set_result(self._error)
 
 
 class _Answers:
-    """Resolves finished writes on the event loop, which is woken once for several."""
+    """Completes the futures of finished writes on the event loop, and wakes the loop once for several."""
 
     def __init__(self) -> None:
         self._ended: deque[_PendingWrite] = deque()
         self._is_waking = False
 
     def put(self, pending: _PendingWrite) -> None:
-        """Schedule a write to be resolved. Call it on any thread."""
+        """Have the event loop complete the future of a finished write. Any thread may call this."""
         self._ended.append(pending)
         if not self._is_waking:
             self._is_waking = True

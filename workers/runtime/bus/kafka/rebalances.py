@@ -35,7 +35,7 @@ _RETURN_SECONDS = 10.0
 
 
 class Rebalances:
-    """Passes the assignments of a client on to the listener, and confirms them to the client."""
+    """Handles librdkafka's rebalance callbacks: calls the `RebalanceListener`, then assigns or unassigns."""
 
     def __init__(
         self,
@@ -81,7 +81,11 @@ class Rebalances:
         self._take_away(client, partitions, self._listener.revoked)
 
     def on_lost(self, client: Client, partitions: list[KafkaPartition]) -> None:
-        """Report a loss to the listener, unless an outage of the broker is its cause."""
+        """Report lost partitions to the listener, and unassign them.
+
+        If the broker is down and the consumer `outlasts_outages`, they are set aside instead: the listener
+        keeps them for now, since the member may get them back when it rejoins.
+        """
         # A worker that was stopped for a while must start no task that others have taken over. The broker
         # can't be asked here whether it is down: a nested call crashes confluent-kafka (2.16).
         if self._keeps_lost():
@@ -91,7 +95,7 @@ class Rebalances:
             self._take_away(client, partitions, self._listener.lost)
 
     def lose_all(self) -> None:
-        """Report all partitions as lost, also those that were set aside."""
+        """Report all partitions to the listener as lost, including those set aside during a broker outage."""
         state = self._state
         lost = [*state.starts, *state.away]
         state.away = {}
@@ -101,8 +105,11 @@ class Rebalances:
             self._wait(self._listener.lost(lost))
 
     def expire_set_aside(self, has_rejoined: Callable[[], bool]) -> None:
-        """Report the loss of partitions that were set aside and have not come back. With KIP-848, no callback
-        is called for a member that gets no partition."""
+        """Report partitions as lost that were set aside in a broker outage, and were not assigned again.
+
+        That happens `_RETURN_SECONDS` after the member has rejoined its group. With KIP-848, no callback is
+        called for a member that gets no partition, so the poll has to check.
+        """
         now = time.monotonic()
         if not self._state.away or not has_rejoined():
             self._returned_at = now

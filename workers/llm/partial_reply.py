@@ -1,4 +1,4 @@
-"""The part of a model's reply that has been received. It outlives a request that fails or is cancelled."""
+"""The part of a model's reply that has arrived so far, from which a broken request's cost is computed."""
 
 from dataclasses import dataclass, replace
 
@@ -7,7 +7,10 @@ from codeconvoy.workers.llm.usage import NO_SURCHARGES, Surcharges, Tokens, vali
 
 @dataclass(slots=True)
 class PartialReply:
-    """Filled in by a `ReplyReader`, event by event."""
+    """The text, finish reason and token counts of a model's reply, as far as they have arrived.
+
+    A `ReplyReader` fills it in, event by event.
+    """
 
     text: str = ""
     finish_reason: str = ""

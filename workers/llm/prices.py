@@ -62,7 +62,7 @@ class OwnPrice:
     assumption = ""
 
     def nano_usd(self, tokens: Tokens) -> int:
-        """Return billionths of a dollar, rounded up."""
+        """Return the cost of these tokens at the role's own prices, in billionths of a dollar, rounded up."""
         more = tokens.surcharges
         written = self.into * _WRITE if self.written is None else self.written
         usd = (
@@ -78,7 +78,7 @@ class OwnPrice:
 
 @dataclass(frozen=True, slots=True)
 class ListPrice:
-    """The prices of a model in the table."""
+    """A model's prices from the table of the genai-prices package."""
 
     listed: ModelPrice
     assumption: str = ""
@@ -87,7 +87,7 @@ class ListPrice:
     """A cloud's price as a percentage of the listed one."""
 
     def nano_usd(self, tokens: Tokens) -> int:
-        """Return billionths of a dollar, rounded up."""
+        """Return the cost of these tokens at the listed prices, in billionths of a dollar, rounded up."""
         more = tokens.surcharges
         usd = self._usd(
             input_tokens=tokens.into,
@@ -112,10 +112,10 @@ Price = OwnPrice | ListPrice
 
 
 def check_prices(role: Role) -> None:
-    """Refuse a role whose options set an incomplete set of prices.
+    """Check that a role which sets any `price_*` option sets both `price_in` and `price_out`.
 
     Raises:
-        BadInput: names the option.
+        BadInput: one of the two is missing.
     """
     price_options = sorted(name for name in role.options if name.startswith("price_"))
     if price_options and not {"price_in", "price_out"} <= role.options.keys():
@@ -189,12 +189,15 @@ def is_free(price: Price | None) -> bool:
 
 
 def budget_price(role: Role) -> Price:
-    """Return the price at which a budget in money pays for a role's model. There is always one."""
+    """Return the price of a role's model for a budget in dollars. An unknown model gets a high price."""
     return price_of(role) or dearest_price(role.provider, role.model)
 
 
 def dearest_price(vendor: str, unlisted: str) -> ListPrice:
-    """Return the price to assume for a model of no known family: the highest of the newest generation."""
+    """Return the price to assume for the model `unlisted`, whose family is not in the price table.
+
+    That is the highest price among the vendor's newest generation of models, plus `MARGIN_PERCENT`.
+    """
     models = _models_of(vendor)
     newest = max(_version(model.id)[:1] for model in models)
     return _dearest((model for model in models if _version(model.id)[:1] == newest), unlisted)

@@ -8,7 +8,7 @@ from codeconvoy.workers.llm.provider import Message
 
 @dataclass(frozen=True, slots=True)
 class Prompt:
-    """A conversation's start."""
+    """The input for a model: a system prompt, the user message, and perhaps earlier messages and a schema."""
 
     system: str
     message: str

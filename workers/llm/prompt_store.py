@@ -147,10 +147,10 @@ _BATCHES = msgspec.msgpack.Decoder(decoding.analysed(tuple[str, tuple[Transcript
 
 
 class PromptStore(Protocol):
-    """Stores conversations. Every method may raise Unavailable."""
+    """Stores the prompts and replies of each task's model calls. Any method may raise Unavailable."""
 
     async def keep(self, origin: Origin, call: KeptCall, prompt: KeptPrompt, reply: str) -> bool:
-        """Keep a call with its texts; False if a text was too large and only the call is kept."""
+        """Store a model call with its prompt and reply. Return False if a text was left out as too large."""
         ...
 
     async def calls(self, workspace: str, task_id: str) -> tuple[KeptCall, ...]: ...
@@ -160,12 +160,12 @@ class PromptStore(Protocol):
     async def reply(self, workspace: str, sha: str) -> str | None: ...
 
     async def forget(self, workspace: str) -> int:
-        """Erase everything of a workspace. Return the number of texts and lists."""
+        """Erase all stored prompts, replies and transcripts of a workspace. Return the number of keys."""
         ...
 
 
 class RedisPrompts(PromptStore):
-    """Conversations in Redis. The workspace is part of every key, so that it can be forgotten."""
+    """Stores prompts, replies and transcripts in Redis. Each key names its workspace, for `convoy forget`."""
 
     def __init__(self, redis: Redis, prefix: str, keep: Keep) -> None:
         self._redis = redis
@@ -230,7 +230,10 @@ class RedisPrompts(PromptStore):
         return await self.forget_all({workspace})
 
     async def forget_all(self, workspaces: Set[str]) -> int:
-        """Erase everything of any number of workspaces, in one scan of the keys."""
+        """Erase the stored prompts, replies and transcripts of these workspaces, in one scan of Redis.
+
+        Return the number of erased keys.
+        """
         keys: list[bytes] = []
         with unavailable_on_error():
             async for key in self._redis.scan_iter(match=self._key("*", "*", "*"), count=_FORGET_BATCH):

@@ -52,7 +52,7 @@ class Message:
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """Identifies the caller, for accounting and records. It is never part of the prompt."""
+    """The task behind a model call, with its job, owner and spending limits. The model never sees it."""
 
     workspace: str
     job_id: str
@@ -89,7 +89,7 @@ class Origin:
 
     @property
     def has_cap(self) -> bool:
-        """Whether the cost of each call is reserved before the call is made."""
+        """Whether any budget or ceiling applies, so that each call's cost must be reserved in advance."""
         return has_cap(self.budget) or self._shares_limit
 
     @property
@@ -102,7 +102,7 @@ class Origin:
 
 
 class Meter(Protocol):
-    """Counts what the requests of one call cost."""
+    """Adds up the cost of the HTTP requests of one model call, including its retries."""
 
     async def begin(self, estimate: Callable[[float], Amounts]) -> None:
         """Record that a request is about to be sent.
@@ -115,21 +115,25 @@ class Meter(Protocol):
         ...
 
     def count(self, spent: Amounts, assumption: str = "", failure: str = "") -> None:
-        """Add a request's cost. `assumption` is the reason if that is not exact, and `failure` its error."""
+        """Add the cost of one HTTP request that has ended.
+
+        If the cost is only assumed, `assumption` explains why. `failure` is the request's error, if it
+        failed.
+        """
         ...
 
 
 class Receiver(Protocol):
-    """The program whose request is forwarded. The response is streamed to it."""
+    """The connection to a coding agent whose request the proxy forwards. The response is streamed to it."""
 
     def is_gone(self) -> bool: ...
 
     async def begin(self, status: int, headers: Mapping[str, str]) -> None:
-        """Send the head of the response. From here on the request can't be tried again."""
+        """Send the response's status and headers to the agent. After this, the request can't be retried."""
         ...
 
     async def send(self, content: bytes) -> None:
-        """Send a part of the body. It is dropped if the caller has disconnected."""
+        """Send a chunk of the response's body to the agent. It is dropped if the agent has disconnected."""
         ...
 
     async def end(self) -> None: ...
@@ -137,7 +141,10 @@ class Receiver(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Forwarded:
-    """A program's own request to a model's API. It is forwarded with the real key and an output limit."""
+    """A coding agent's HTTP request to a model's API, which the proxy forwards with the real key.
+
+    The proxy may also add an output limit, or lower the agent's own.
+    """
 
     method: str
     target: str
@@ -175,7 +182,7 @@ class Forwarded:
         return replace(self, on_begin=(*self.on_begin, on_begin))
 
     async def begin(self, status: int, headers: Mapping[str, str]) -> None:
-        """Report the beginning of the reply to the safeguards, and send its head to the program."""
+        """Run the `on_begin` callbacks, and send the status and headers of the response to the agent."""
         for callback in self.on_begin:
             await callback()
         await self.receiver.begin(status, headers)
@@ -183,7 +190,7 @@ class Forwarded:
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """One prompt to one model."""
+    """A request to a model: the system prompt, the messages, the output limit and the deadline."""
 
     model: str
     system: str
@@ -214,7 +221,10 @@ class Call:
 
     @property
     def sent_limit(self) -> int:
-        """The output limit for the server; 0 if the model can't exceed `max_output_tokens` anyway."""
+        """The limit on output tokens to send to the server, or 0 to send none.
+
+        None is sent for a coding agent's request if the model can't exceed `max_output_tokens` anyway.
+        """
         if self.forwarded is not None and 0 < self.forwarded.longest_reply <= self.max_output_tokens:
             return 0
         return self.max_output_tokens
@@ -341,7 +351,7 @@ class CallFailed(AgentError):
 
 
 class ModelUnavailable(Unavailable):
-    """No call can be made now: a breaker is open, the queue is too long, or the account is over its rate.
+    """A model can't be called now: its circuit breaker is open, or a rate or concurrency limit is reached.
 
     The next provider is tried. If there is none, the task waits without using up an attempt.
     """
@@ -385,12 +395,15 @@ class ProviderWrapper(Provider):
 
 
 def host_of(base_url: str) -> str:
-    """Return host and port of a URL, which may hold a password."""
+    """Return the host and port of a URL, without the user name and password that it may hold."""
     return urlsplit(base_url).netloc.rpartition("@")[2]
 
 
 def server_of(role: Role) -> str:
-    """Return the name that scopes a breaker and a rate: provider, server and model."""
+    """Return `provider:host:model` for a role, the key of its circuit breaker and its rate limit.
+
+    The host is left out unless the role sets `base_url`.
+    """
     host = host_of(role.options.get("base_url", ""))
     return ":".join(part for part in (role.provider, host, role.model) if part)
 
@@ -413,8 +426,10 @@ def input_tokens(request: Call) -> int:
 
 
 def whole_characters(text: str) -> str:
-    """Join the halves of characters that a server has sent one after the other, as `\\ud83d` and `\\ude00`. A
-    half without the other one can't be stored, and is replaced."""
+    """Join the UTF-16 surrogate pairs in a text, and replace lone surrogates, which can't be stored.
+
+    A server may stream the two halves of an emoji separately, as `\\ud83d` and `\\ude00`.
+    """
     return text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
 
 

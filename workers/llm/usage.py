@@ -69,16 +69,20 @@ def valid_tokens(into: object, cached: object, out: object, written: object) -> 
 
 
 def percent_of(fields: Mapping[str, object]) -> int:
-    """Return the percentage of the ordinary prices that the fields of a request or reply select.
+    """Return a call's price in percent of the ordinary one: 200 in fast mode, 110 for inference in the US.
 
-    The price table has neither fast mode nor inference in one country.
+    `fields` are those of the request or the reply. The price table has neither surcharge. Both together give
+    220.
     """
     is_fast = fields.get("speed") == "fast" or fields.get("service_tier") in ("priority", "fast")
     return (110 if fields.get("inference_geo") == "us" else 100) * (2 if is_fast else 1)
 
 
 def total(usages: Sequence[Usage]) -> Usage | None:
-    """Return the usage of all calls of one answer, under the first one's provider, model and prompt."""
+    """Add up the tokens and costs of several calls, under the first one's provider, model and prompt.
+
+    Return None if there are no calls.
+    """
     if not usages:
         return None
     return msgspec.structs.replace(

@@ -20,7 +20,7 @@ class Spent:
 
 
 class MovedCalls:
-    """Counts what changed files cost the tasks of one process."""
+    """Prometheus counters of the model calls and tokens that were wasted because files changed meanwhile."""
 
     def __init__(self, registry: CollectorRegistry) -> None:
         self._calls = Counter(
@@ -39,12 +39,12 @@ class MovedCalls:
         """The spending of each task and round."""
 
     def expose(self, role: str) -> None:
-        """Export the counters at zero, since Prometheus' `increase` ignores a first value."""
+        """Export a role's wasted tokens as 0, since Prometheus' `increase` ignores a first value."""
         self._wasted.labels(role)
 
     @contextmanager
     def go(self, task: Task) -> Iterator[Spent]:
-        """Add up the usage of the calls in one attempt at a task."""
+        """Yield a counter of the tokens that the task's model calls use during the `with` block."""
         key = (task.task_id, task.round)
         spent = Spent()
         self._goes[key] = spent

@@ -1,4 +1,4 @@
-"""The cloud through which a role reaches Claude. Nothing here is secret."""
+"""The settings by which a role reaches Claude through Bedrock, Vertex AI or Foundry. None is secret."""
 
 import re
 from collections.abc import Mapping
@@ -15,7 +15,10 @@ OPTION = "cloud"
 
 
 class Platform(StrEnum):
-    """An API of a cloud. Its name in capitals is part of Claude Code's variables."""
+    """The cloud API through which Claude is called: Bedrock, its Mantle endpoint, Vertex AI or Foundry.
+
+    The name in capitals is part of Claude Code's variables, as in `CLAUDE_CODE_USE_BEDROCK`.
+    """
 
     BEDROCK = "bedrock"
     MANTLE = "mantle"
@@ -37,7 +40,7 @@ TITLES: Mapping[Platform, str] = {
 
 
 class Cloud(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A user's choice of a cloud."""
+    """The user's settings for calling Claude through a cloud: the platform, regions and model names."""
 
     platform: Platform
     region: str = ""
@@ -56,7 +59,10 @@ class Cloud(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.regions.get(model) or self.regions.get(model_key(model)) or self.region
 
     def address(self, region: str) -> str:
-        """Return the base URL of the cloud's own server in a region. Foundry's names a resource instead."""
+        """Return the default base URL of Bedrock, Mantle or Vertex AI in a region.
+
+        This does not apply to Foundry, whose URL names a resource instead of a region.
+        """
         if self.platform is Platform.BEDROCK:
             return f"https://bedrock-runtime.{region}.amazonaws.com"
         if self.platform is Platform.MANTLE:
@@ -67,7 +73,10 @@ class Cloud(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def model_key(name: str) -> str:
-    """Return family and version, which are equal for `claude-haiku-4-5@20251001` and `CLAUDE_4_5_HAIKU`."""
+    """Reduce a model's name to its family and version, so that different spellings compare equal.
+
+    Both `claude-haiku-4-5@20251001` and `CLAUDE_4_5_HAIKU` give `claude-haiku-4-5`.
+    """
     words = re.split(r"[-_]", name.lower().partition("@")[0])
     version = [word for word in words if word.isdecimal() and len(word) <= 2]
     family = [word for word in words if word.isalpha()]
@@ -75,10 +84,10 @@ def model_key(name: str) -> str:
 
 
 def cloud_of(role: Role) -> Cloud | None:
-    """Return a role's cloud; None if it uses none.
+    """Return the cloud settings that are stored in a role's option `cloud`; None if it uses no cloud.
 
     Raises:
-        BadInput: a roles file has set the option.
+        BadInput: the option is not valid, as when a roles file sets it by hand.
     """
     if OPTION not in role.options:
         return None

@@ -36,7 +36,7 @@ _REMEDIES = {
 
 
 class TokenSource(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Where an account's credentials come from."""
+    """How expiring credentials for a model server are obtained: by a cloud's library or a command."""
 
     setting: str
     """Names the source in errors."""
@@ -52,7 +52,7 @@ class TokenSource(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
 
 class AccessGrant(msgspec.Struct, frozen=True, kw_only=True):
-    """Credentials that are valid now."""
+    """Short-lived credentials for a model server: a bearer token, or a set of AWS keys."""
 
     token: str = ""
     """A bearer token, or the session token that belongs to AWS keys."""
@@ -68,7 +68,10 @@ class AccessGrant(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def check_extra(extra: str, field: str, needed_for: str) -> None:
-    """Raise `BadInput` unless the libraries of an extra are installed. They are not imported."""
+    """Raise `BadInput` unless the libraries of the pip extra `aws`, `google` or `azure` are installed.
+
+    The libraries are only looked up, not imported.
+    """
     for module in _MODULES[extra]:
         with suppress(ModuleNotFoundError):  # its parent package is missing
             if find_spec(module) is not None:
@@ -78,7 +81,7 @@ def check_extra(extra: str, field: str, needed_for: str) -> None:
 
 
 class RenewedCredentials:
-    """The current credentials of one source."""
+    """Caches the credentials from a `TokenSource`, and obtains new ones when they are old or refused."""
 
     def __init__(self, source: TokenSource) -> None:
         self._source = source
@@ -87,10 +90,12 @@ class RenewedCredentials:
         self._next_login = float("-inf")
 
     async def get(self, refused: AccessGrant | None = None) -> AccessGrant:
-        """Return the credentials. If they equal those that were `refused`, there are no newer ones.
+        """Return the current credentials. Pass those that the server has just `refused`, to get newer ones.
+
+        If the result equals `refused`, there are no newer ones.
 
         Raises:
-            Unavailable: there are none.
+            Unavailable: no credentials can be obtained.
         """
         stale = refused.printed if refused else ""
         printed = await self._token.get_async(stale)

@@ -55,7 +55,10 @@ def _encoded(document: Mapping[str, object]) -> bytes:
 
 
 def to_messages(lines: bytes) -> bytes:
-    """Return the binary messages for whole lines of server-sent events. botocore only reads this format."""
+    """Convert whole lines of server-sent events to the messages of Bedrock's binary event stream.
+
+    botocore can read this format, but can't write it.
+    """
     events = (line[5:].strip() for line in lines.splitlines() if line.startswith(b"data:"))
     return b"".join(map(_message, events))
 

@@ -1,6 +1,7 @@
 """Converts requests between Anthropic's Messages API and the forms of Bedrock and Vertex AI.
 
-Those two have the model in the path. Everything between the proxy's two ends sees only Anthropic's form.
+Those two clouds name the model in the path. The proxy converts an agent's request to Anthropic's form when it
+arrives, and back when it is sent, so all code in between sees only Anthropic's form.
 """
 
 import re
@@ -34,7 +35,7 @@ def has_own_routes(platform: Platform) -> bool:
 
 
 def from_cloud(platform: Platform, target: str, body: bytes) -> tuple[str, bytes]:
-    """Return path and body of an agent's request in Anthropic's form.
+    """Convert an agent's request for Bedrock or Vertex AI to the path and body of Anthropic's own API.
 
     Project and region are dropped: the worker's settings decide about them, never an agent.
 
@@ -71,7 +72,9 @@ def model_in(body: bytes) -> str:
 
 
 def to_cloud(cloud: Cloud, project: str, path: str, body: bytes) -> tuple[str, bytes]:
-    """Return the path below the base URL, and the body, for a cloud that `has_own_routes`.
+    """Convert a request for Anthropic's own API to the path and body that Bedrock or Vertex AI expects.
+
+    The path is relative to the cloud's base URL.
 
     Raises:
         BadInput: the cloud has no such endpoint.

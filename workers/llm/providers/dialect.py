@@ -1,4 +1,4 @@
-"""The features of a model API that a compatible server refuses, read from its errors.
+"""Reads from a server's errors which features of OpenAI's or Anthropic's API it does not support.
 
 A feature is a field of the request, by its name, or one of the constants below.
 """
@@ -88,7 +88,7 @@ _ALTERNATIVES = re.compile(
 
 
 def refusals(error: object, used: Collection[str]) -> frozenset[str]:
-    """Return the features of a request that an error clearly refuses.
+    """Return the features of a request, such as `temperature`, that the server's error names as unsupported.
 
     Args:
         error: the body of the server's error, as it was decoded.
@@ -106,13 +106,13 @@ def refusals(error: object, used: Collection[str]) -> frozenset[str]:
 
 
 def is_limit_too_high(error: object) -> bool:
-    """Return whether a server knows the output limit, and takes only a lower one."""
+    """Return whether a server's error complains that the request's limit on output tokens is too high."""
     text = explained(error)
     return bool(_OUTPUT_LIMIT.search(text)) and bool(_OF_VALUE.search(text))
 
 
 def exceeds_whole_rate(error: object) -> bool:
-    """Return whether one request has more tokens than a rate limit admits, so that no wait can help."""
+    """Return whether an error means that the request alone exceeds the tokens per minute, so waits fail."""
     return bool(_OVER_WHOLE_RATE.search(explained(error)))
 
 
@@ -181,7 +181,11 @@ class Dialect(msgspec.Struct, frozen=True, array_like=True):
 
 
 def by_options(options: Mapping[str, str]) -> tuple[frozenset[str], frozenset[str]]:
-    """Return the features that a role's options turn off, and all features that these options control."""
+    """Return two sets of API features: those that a role's options turn off, and all that they decide.
+
+    For example, `stream = false` turns off `STREAM`, and decides both `STREAM` and `WHOLE`. A server's errors
+    don't change a feature that an option has decided.
+    """
     left_out = set[str]()
     decided = set[str]()
     for option, (features, taken) in _OPTIONS.items():
@@ -201,10 +205,10 @@ _OPTIONS: Mapping[str, tuple[tuple[str, ...], Mapping[str, tuple[str, ...]]]] = 
 
 
 def adapted(known: frozenset[str], refused: frozenset[str]) -> frozenset[str]:
-    """Return what to leave out of requests after a refusal.
+    """Return the API features to leave out of requests: the `known` ones, and those just `refused`.
 
-    Unchanged if that would leave out the output limit, or both streamed and whole replies: then the request
-    fails with the server's error, and an option of the role can decide.
+    Nothing is added if no field for the output limit would be left, or neither streamed nor whole replies.
+    The request then fails with the server's error, and an option of the role can decide.
     """
     if WHOLE in refused:
         known -= {STREAM}  # It was only asked for whole replies to be sure of their end.

@@ -36,7 +36,7 @@ _EVENT_FIELDS = (b"", b"id", b"retry")
 
 
 class End(Enum):
-    """How the documents of a reply ended."""
+    """How a model's response ended: as one JSON document, with the stream's last event, or cut off."""
 
     WHOLE = "whole"
     """The reply was a single document."""
@@ -46,14 +46,14 @@ class End(Enum):
 
 
 def as_reply(partial: PartialReply, provider: str, request: Call, stop: Stop, request_id: str) -> Reply:
-    """Return what has been received as a reply. A usage that is missing or impossible is estimated."""
+    """Turn a `PartialReply` into a `Reply`. Token counts that are missing or impossible are estimated."""
     reply = reply_of(provider, request, partial.text, stop, partial.usage, request_id, partial.tokens_written)
     written_1h = min(partial.surcharges.written_1h, reply.tokens_written)
     return replace(reply, surcharges=replace(partial.surcharges, written_1h=written_1h))
 
 
 class ReplyReader(Protocol):
-    """Puts a reply together, by the shapes of one API."""
+    """Assembles a model's reply from the JSON documents or streamed events of one API."""
 
     finish: Finish
     partial: PartialReply
@@ -65,7 +65,7 @@ class ReplyReader(Protocol):
 
 @dataclass(slots=True)
 class Server:
-    """A model API at an address."""
+    """Sends requests to one model server through the vendor's SDK, and reads the replies."""
 
     name: str
     """The server's name in errors: the provider, and the address if it is not the vendor's."""
@@ -79,7 +79,7 @@ class Server:
     """The number of streams that have ended without a finish reason."""
 
     def connect[C](self, client: Callable[..., C], base_url: str, access: ServerAccess | None) -> C:
-        """Make a client of the SDK. `access` authenticates its requests instead of the key."""
+        """Create the SDK's `client` for this server, without retries. Any `access` replaces the key."""
         key = self.key or "none"
         access = access or ServerAccess(base_url, self.key)
         if not (access.headers or access.renewed or access.cloud):
@@ -98,7 +98,7 @@ class Server:
         used: Collection[str],
         reader: ReplyReader,
     ) -> Reply:
-        """Make one HTTP request.
+        """Send one HTTP request to the model server, and return its complete reply.
 
         Args:
             create: the SDK's method, `with_streaming_response`.
@@ -207,14 +207,18 @@ def error_in(document: object) -> object:
 
 
 def note_error(reader: ReplyReader, last: Document) -> None:
-    """Take the event with which the server has ended a reply as failed."""
+    """Mark a partial reply as failed after the server's error event, and take any token counts from it."""
     reader.partial.has_error = True
     if isinstance(response := last.get("response"), dict):  # OpenAI's failed response may hold the usage
         reader.add({"output": [], "usage": response.get("usage")})
 
 
 def note_refusals(failed: CallFailed, used: Collection[str]) -> None:
-    """Note which features of a request its server refuses, if the error is about the request."""
+    """Add to `failed.refused` the features in `used` that the server's error names as unsupported.
+
+    Errors about the key, the quota or the rate are skipped. If the output limit was too high, advice is
+    appended to the error's message.
+    """
     if failed.failure not in _NOT_THE_REQUEST and failed.status != 403:
         failed.refused |= refusals(failed.body, used)
     if failed.failure is Failure.REJECTED and is_limit_too_high(failed.body):
@@ -222,7 +226,7 @@ def note_refusals(failed: CallFailed, used: Collection[str]) -> None:
 
 
 def server_name(provider: str, base_url: str, vendors: str) -> str:
-    """Return the name of a server for errors: many are compatible with one provider."""
+    """Return a server's name for errors: the provider, with the host unless it is the vendor's own."""
     if base_url == vendors:
         return provider
     return f"{provider} ({host_of(base_url)})"
@@ -233,7 +237,9 @@ def supported_fields(request: Call, **fields: object) -> dict[str, Any]:
 
 
 async def documents(chunks: AsyncIterator[bytes]) -> AsyncIterator[tuple[Document, bool]]:
-    """Yield the JSON documents of a reply, with whether it is a whole one instead of a stream.
+    """Parse a response's body, and yield each JSON document with a flag.
+
+    The flag is True if the body was a single document, and False for an event of a stream.
 
     Raises:
         ValueError: the reply is not JSON.

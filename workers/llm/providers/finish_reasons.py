@@ -54,14 +54,18 @@ RESPONSES = _table(
 
 
 def later(table: Finish, before: str, reason: object) -> str:
-    """Combine two successive finish reasons. A later `stop` does not override a failure."""
+    """Return the finish reason that counts when a stream sends `reason` after it has already sent `before`.
+
+    The later one counts, unless it is empty, or is a normal end such as `stop`, which must not hide a
+    failure.
+    """
     if not reason or (before and table.get(_plain(str(reason))) is Stop.FINISHED):
         return before
     return str(reason)
 
 
 def stop_for(table: Finish, reason: str, server: str) -> Stop:
-    """Return why a reply ended.
+    """Translate a server's finish reason, such as `length` or `end_turn`, into a `Stop`.
 
     Args:
         table: the API's finish reasons.

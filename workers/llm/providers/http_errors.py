@@ -208,9 +208,9 @@ def _pause_in(error: str) -> float | None:
 
 
 def requests_at_once(message: str) -> int | None:
-    """Return how many requests a server takes at a time, if it refused one more.
+    """Read from a server's error message how many concurrent requests the server allows.
 
-    0 if it names no number, and None if the error is another one.
+    Return 0 if the message is about concurrency but has no number, and None if it is about something else.
     """
     if match := _NUMBER_AT_ONCE.search(message):
         return int(match[1])

@@ -121,7 +121,10 @@ class MessagesReader(ReplyReader):
 
     @override
     def add(self, document: Document) -> bool:
-        """Add an event. Its token counts are totals since the start of the reply."""
+        """Add an event of the stream, or a whole message. Return True for the last event, `message_stop`.
+
+        An event's token counts are totals since the start of the reply.
+        """
         partial = self.partial
         match document.get("type"):
             case "message_start":
@@ -177,7 +180,7 @@ class MessagesReader(ReplyReader):
 
 @dataclass(slots=True)
 class GeneratedContent(ReplyReader):
-    """Gemini's generateContent: each event is a reply of the same shape, with a part of the text."""
+    """Reads a reply of Gemini's generateContent API. Each event is a reply with a part of the text."""
 
     finish = CHAT
     partial: PartialReply = field(default_factory=PartialReply)

@@ -1,4 +1,4 @@
-"""Authenticates each request to a model server, and gives it the form of the server's cloud."""
+"""Adds credentials to each request to a model server, and converts it for Bedrock or Vertex AI if needed."""
 
 import re
 from collections.abc import AsyncGenerator, AsyncIterator
@@ -41,7 +41,10 @@ class NoCredentials(CallFailed):
 
 
 class ServerAuth(httpx2.Auth):
-    """Adds the credentials of an account. If they are refused and can be renewed, the request is repeated."""
+    """Adds credentials to each HTTP request to a model server.
+
+    If the server refuses them and they can be renewed, the request is repeated with new ones.
+    """
 
     def __init__(self, access: ServerAccess, server: str, *, is_sdk: bool = False) -> None:
         """`server` is named in errors. An SDK adds headers from variables that may be meant for another."""
@@ -58,10 +61,10 @@ class ServerAuth(httpx2.Auth):
                 del request.headers[name]
 
     async def credentials(self, refused: AccessGrant | None = None) -> AccessGrant | None:
-        """Return the account's current credentials; None if it has only fixed ones.
+        """Return short-lived credentials, newer than `refused` if possible; None with a fixed key.
 
         Raises:
-            CallFailed: there are none. It may be retried: its user can log in meanwhile.
+            CallFailed: none can be obtained. The call may be retried, since the user can log in meanwhile.
         """
         try:
             if self._access.renewed:

@@ -35,7 +35,10 @@ _HEADER = re.compile(r"([\w!#$%&'*+.^`|~-]+) *:[ \t]*([ -~]*)", re.ASCII)
 
 
 class _Connection(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The further settings of an account, as one of the `Credentials`: each may hold a secret."""
+    """An account's query parameters, token source and TLS files. They may hold secrets.
+
+    So they are passed on as one JSON entry of the `Credentials`.
+    """
 
     query: Mapping[str, str] = {}
     source: TokenSource | None = None
@@ -44,7 +47,7 @@ class _Connection(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """A server, and the secrets that were configured for it."""
+    """The user's access to a model server: its URL, with a key, token, headers or a cloud's credentials."""
 
     name: str
     """The value of the option `key` that selects the secrets."""
@@ -102,7 +105,7 @@ class MissingKey(BadInput):
 
 
 def access_of(role: Role, credentials: Credentials) -> ServerAccess:
-    """Return how the server of a model's role is reached. A server with a `base_url` may need no key.
+    """Return the URL and the authentication for a role's model server. One with a `base_url` may need no key.
 
     Raises:
         BadInput: the key is missing, a key or header can't be sent over HTTP, or a library is missing.

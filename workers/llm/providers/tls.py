@@ -1,4 +1,4 @@
-"""The certificates with which a model server is reached."""
+"""Loads the extra certificate authorities and the client certificate for connections to model servers."""
 
 import logging
 import ssl
@@ -15,7 +15,7 @@ logger = logging.getLogger(__name__)
 
 
 class Tls(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The paths of PEM files, from the variables of Claude Code and Codex."""
+    """The PEM files for connections to a model server: extra authorities, and a client certificate."""
 
     authorities: tuple[str, ...] = ()
     """The certificate authorities that are trusted in addition to the system's."""
@@ -30,7 +30,10 @@ _LOADING = Lock()
 
 
 def tls_of(variables: Mapping[str, str], *, is_anthropic: bool) -> Tls:
-    """Return the certificates that variables name. Claude Code's client certificate is for its API only."""
+    """Read the paths of certificates from Claude Code's and Codex's variables, such as `NODE_EXTRA_CA_CERTS`.
+
+    Claude Code's client certificate is used only if `is_anthropic`.
+    """
     authorities = (variables.get(name, "") for name in ("NODE_EXTRA_CA_CERTS", "CODEX_CA_CERTIFICATE"))
     certificate, key, passphrase = (
         variables.get(f"CLAUDE_CODE_CLIENT_{name}", "") if is_anthropic else ""

@@ -1,4 +1,4 @@
-"""The HTTP transport of every request to a model server: of the SDKs, the proxy and the startup check."""
+"""Timeouts and error handling for every HTTP request to a model server."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -20,7 +20,7 @@ def timeout_of(idle_seconds: float | None) -> httpx2.Timeout:
 
 @asynccontextmanager
 async def request_to(server: str, seconds: float) -> AsyncIterator[None]:
-    """Enclose one request and the reading of its reply.
+    """Limit the block, which sends a request and reads the reply, to `seconds`, and classify its errors.
 
     Raises:
         CallFailed: the time is over, the connection failed, or the reply is malformed.
@@ -38,7 +38,7 @@ async def request_to(server: str, seconds: float) -> AsyncIterator[None]:
 
 
 def malformed(server: str, error: Exception) -> CallFailed:
-    """Return the failure for an error while a reply was read. Nothing validates replies before that."""
+    """Wrap an error from parsing a reply, such as a `KeyError`, in a `CallFailed` for a garbled reply."""
     cause = f"the reply does not match the API's format: {error}"
     return CallFailed(Failure.GARBLED, cause[:MAX_CAUSE_CHARS], server=server)
 

@@ -26,7 +26,10 @@ _REPORTED = re.compile(
 def usage_limit_seconds(
     headers: Mapping[str, str], body: object, retry_after: float | None, now: float
 ) -> float | None:
-    """Return how long the usage limit behind a refusal lasts; None if it is none, or names no end."""
+    """Return the seconds until the account may call again, if an error response reports a usage limit.
+
+    Return None for any other error, such as a short rate limit, and if the response names no end.
+    """
     end = None
     with suppress(ValueError, TypeError, OverflowError):
         end = _end_in(headers, body, now)

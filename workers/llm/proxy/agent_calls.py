@@ -3,9 +3,10 @@
 If no call can be made now, or one fails before the agent has got a byte, the request waits and is tried
 again.
 
-A request without an output limit gets none if its budget can spare the cost of the model's longest reply.
-Otherwise it gets one. If that cuts the reply off, the request is repeated with a higher limit, and both calls
-are charged. Waiting for the longest reply's cost instead would let only three agents work on $20.
+Suppose that a request sets no limit on output tokens. It is sent as it is if the budget can spare the cost of
+the model's longest reply. Otherwise the proxy adds a limit. If that cuts the reply off, the request is
+repeated with a higher limit, and both calls are charged. Always reserving the longest reply's cost instead
+would let only three agents work on $20.
 """
 
 import asyncio
@@ -156,7 +157,7 @@ class AgentCalls:
         return self._models.redact(self._waits.cause)
 
     def is_held(self) -> bool:
-        """Return whether the pause has held back a request."""
+        """Return whether a request of this agent is being held back because the worker is stopping."""
         return bool(self._held_at)
 
     def is_paused(self) -> bool:
@@ -168,14 +169,22 @@ class AgentCalls:
         return self.is_held() and time.monotonic() - self._held_at[-1] >= FLUSH_SECONDS
 
     async def note_own_failure(self, failure: str, limit_ends: int) -> None:
-        """Set `failure` if an agent that calls its vendor directly has reported a usage limit."""
+        """Check the error of an agent that bypasses the proxy for a usage limit of its vendor.
+
+        If there is one, store it for the whole fleet, and set `self.failure`. `limit_ends` is the end that
+        the agent has reported, in seconds since the epoch, or 0.
+        """
         if (seconds := reported_limit_seconds(failure, limit_ends, time.time())) is not None:
             models = self._models
             cause = self._models.redact(failure)[:MAX_CAUSE_CHARS]
             self.failure = await models.usage_limits.note(models.role, seconds, cause)
 
     async def check_budget(self, reported: Usage | None) -> None:
-        """Raise `AgentError` if nothing is left for an agent that calls its vendor directly."""
+        """Raise if an agent that bypasses the proxy must stop, since a budget or a cost limit is used up.
+
+        `reported` is the agent's own account of its cost so far. It must also stop if its job has paused its
+        goal.
+        """
         self._check_task_limit(reported)
         if await self._models.budgets.has_to_pause(self._origin):
             raise AgentError(PAUSED, retryable=True)
@@ -186,17 +195,17 @@ class AgentCalls:
             raise AgentError("the task has reached its limit of cost", retryable=True)
 
     async def book(self, spent: Amounts, assumption: str, model: str) -> None:
-        """Add to the job's cost what an agent that calls its vendor directly has reported."""
+        """Add to the job's spending the cost that an agent which bypasses the proxy has reported itself."""
         redact = self._models.redact  # any program in the sandbox can name a model
         await self._models.book(self._origin, spent, redact(assumption), redact(model))
         if model:
             await self.first_request.note(model, self.first_request.effort)
 
     async def answer(self, http: web.Request) -> web.StreamResponse:
-        """Answer one HTTP request.
+        """Handle one HTTP request of the coding agent: forward it to the model, and stream the response back.
 
-        If its agent hangs up, the reply is received all the same: so it is known what it costs, and an agent
-        that asks again gets it.
+        If the agent disconnects, the reply is still received, so that its cost is known, and the agent gets
+        it if it asks again.
         """
         receiver = HttpReceiver(http, is_bedrock=self._models.platform is Platform.BEDROCK)
         running = asyncio.create_task(self._answer(http, receiver))
@@ -205,7 +214,7 @@ class AgentCalls:
         return await asyncio.shield(running)
 
     async def close(self) -> None:
-        """Give the requests in flight a moment to end, and wait until the replies are booked."""
+        """Cancel the agent's requests that don't end within `CLOSE_SECONDS`, and await their booking."""
         self._closing.set()
         if not self._running:
             return

@@ -12,7 +12,7 @@ _FIRST_WITH_30_MINUTES = (5, 6)
 
 
 def cache_seconds(model: str, body: bytes) -> float:
-    """Return the shortest lifetime that the vendor promises for a request with this body."""
+    """Return the seconds for which the vendor's prompt cache is sure to keep a request with this body."""
     if CACHED_FOR_12_HOURS.search(body):
         return 12 * 3_600
     if CACHED_FOR_AN_HOUR.search(body):

@@ -28,7 +28,7 @@ Report = Callable[[str], Awaitable[None]]
 
 
 class Waits:
-    """The requests of one agent that have no whole reply yet."""
+    """Retries a coding agent's model requests while they fail, and tracks why the agent is waiting."""
 
     def __init__(self, server: str, seconds: float) -> None:
         """`seconds` is how long a request is retried."""
@@ -55,7 +55,9 @@ class Waits:
         return ""
 
     async def call(self, provider: Provider, call: Call, receiver: HttpReceiver) -> Reply:
-        """Make a call, again and again until one succeeds or the agent has got a part of the reply.
+        """Make a model call, and retry temporary failures for a limited time. Return the reply.
+
+        There is no retry once the agent has received a part of the response, or has disconnected.
 
         Raises:
             Outage: this worker can't reach the server, and another one can try.

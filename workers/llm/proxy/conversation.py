@@ -1,8 +1,8 @@
-"""The common part of an agent's requests: each repeats the conversation and adds to it.
+"""Bounds the input tokens of a coding agent's request, by comparing it with the agent's earlier requests.
 
-So the tokens of a request are those that the server counted for an earlier one, and at most one for each
-byte that is new. A budget that held a token for each byte of every request would end jobs long before
-their money is spent.
+Each request repeats the conversation and adds to it. So its tokens are at most those that the server counted
+for an earlier request, plus one for each new byte. A budget that reserved a token for each byte of every
+request would end jobs long before their money is spent.
 """
 
 import base64
@@ -55,7 +55,7 @@ class RequestPart:
 
 
 class CountedRequest(msgspec.Struct, frozen=True, array_like=True):
-    """A request whose input the server has counted."""
+    """An answered request of an agent: the hashes of its parts, and the server's count of input tokens."""
 
     digests: tuple[bytes, ...] = ()
     tokens_in: int = 0
@@ -76,12 +76,12 @@ def is_count_key(key: bytes) -> bool:
 
 @dataclass(slots=True)
 class Conversation:
-    """The requests of one agent that were answered."""
+    """Remembers an agent's latest answered requests, to estimate the input tokens of its next one."""
 
     _counted: deque[CountedRequest] = field(default_factory=lambda: deque(maxlen=REMEMBERED))
 
     def compare(self, parts: Sequence[RequestPart]) -> tuple[int, Sequence[RequestPart]]:
-        """Return the most input tokens of a request, and its parts that no earlier one had."""
+        """Return an upper bound on a request's input tokens, and its new parts (messages or tools)."""
         by_bytes = _bound(parts) + OVERHEAD_TOKENS
         if not self._counted:
             return by_bytes, parts
@@ -89,7 +89,7 @@ class Conversation:
         return min(by_bytes + closest.excess, closest.tokens_in + _bound(new)), new
 
     def size_of(self, parts: Sequence[RequestPart], now: float) -> InputSize:
-        """Return how much of a request the server has counted before."""
+        """Estimate a request's input: the tokens counted for an earlier request, and a bound on new ones."""
         if not self._counted:
             return InputSize(new=_bound(parts))
         closest, new = self._closest(parts)
@@ -126,7 +126,7 @@ def parts_of(document: Mapping[str, Any]) -> Sequence[RequestPart]:
 
 
 def name_of(parts: Sequence[RequestPart]) -> str:
-    """Return a name that all requests of a conversation share after its first reply; empty before that."""
+    """Return an id for a conversation: the hash of the model's first reply in it; empty before that reply."""
     replies = (part for part in parts if part.message and part.message.role in ("assistant", "model"))
     return next((part.digest.hex() for part in replies), "")
 

@@ -85,13 +85,13 @@ class ProxyRequest:
 
     @property
     def lacks_usage(self) -> bool:
-        """Whether the response would not report its usage."""
+        """Whether this is a streamed Chat Completions request that does not ask for token counts."""
         is_chat = self.endpoint.reader is Completion
         return is_chat and self.is_stream and "stream_options" not in self.document
 
 
 def read_request(api: str, method: str, path: str, headers: Mapping[str, str], body: bytes) -> ProxyRequest:
-    """Read what a request asks for.
+    """Parse a coding agent's HTTP request to a model API, and check that the proxy forwards its endpoint.
 
     Args:
         api: the provider whose API it is.
@@ -130,7 +130,7 @@ def read_request(api: str, method: str, path: str, headers: Mapping[str, str], b
 
 
 def reader_for(provider: str, sent: Forwarded) -> ReplyReader | None:
-    """Return a new reader for the reply to a request; None if that costs nothing."""
+    """Return a new `ReplyReader` for a request's endpoint; None for a free one, such as counting tokens."""
     endpoint = _endpoint(provider, sent.method, urlsplit(sent.target).path)
     if endpoint is not None and endpoint.reader is not None:
         return endpoint.reader()

@@ -1,7 +1,8 @@
-"""Finds the calls that paid again for a conversation, because its cache had expired while the fleet waited.
+"""Measures the extra cost of calls whose prompt cache at the vendor expired while codeconvoy made them wait.
 
-The server's counts show what was lost. The loss is the fleet's if it happened between two turns, or while
-the proxy held a request. If a long command of the agent outlasts the cache, the agent alone would pay too.
+The server's token counts show how much was no longer cached. That is codeconvoy's doing if the cache expired
+between two turns, or while the proxy held a request. It is not if a long command of the agent outlasted the
+cache: the agent would pay for that without codeconvoy, too.
 """
 
 from collections.abc import Awaitable, Callable
@@ -18,7 +19,10 @@ LEAST_LOST_TOKENS = 1_024
 
 @dataclass(slots=True)
 class ExpiredCaches:
-    """Watches the calls of one agent. Times are in seconds since the epoch."""
+    """Reports what one agent's calls cost extra because the prompt cache expired while the agent had to wait.
+
+    Times are in seconds since the epoch.
+    """
 
     report: Callable[[int, bool], Awaitable[None]] | None = None
     """Gets the extra cost in billionths of a dollar, and whether the cache was of an earlier turn."""

@@ -1,4 +1,4 @@
-"""Reads the model and the effort of an agent's first request, and holds the agent to the chosen effort.
+"""Reads the model and the reasoning effort from an agent's first request, and refuses a wrong effort.
 
 Claude Code silently lowers or omits an effort that the model lacks, or that its `maxEffortLevel` forbids.
 Only its request shows that. Later requests may be those of subagents, which have their own settings.
@@ -19,14 +19,17 @@ def read_effort(document: Mapping[str, Any]) -> str:
 
 
 def is_side_request(document: Mapping[str, Any]) -> bool:
-    """Return whether a request is for a title, or for the summary that Codex gets from its former model."""
+    """Return whether an agent's request is not part of its main conversation.
+
+    Examples are a request for a session's title, and the summary that Codex gets from its former model.
+    """
     is_compaction = '"request_kind":"compaction"' in str(document.get("client_metadata"))
     return is_compaction or not (document.get("tools") or "reasoning" in document)
 
 
 @dataclass(slots=True)
 class FirstRequest:
-    """Watches for the first request of an agent's own conversation."""
+    """Checks the reasoning effort of an agent's first main request, and reports its model and effort once."""
 
     effort: str = ""
     """The chosen effort; empty if any will do."""
@@ -34,7 +37,10 @@ class FirstRequest:
     """Gets the model and the effort of the request. None once that has been seen."""
 
     async def check(self, model: str, document: Mapping[str, Any]) -> None:
-        """Raise `AgentError` if the request lacks the chosen effort, before it is paid for."""
+        """Raise `AgentError` if the agent's first main request lacks the reasoning effort the user chose.
+
+        This runs before the request is paid for. If the effort is right, it is reported, with the model.
+        """
         if self.report is None or is_side_request(document):
             return
         effort = read_effort(document)

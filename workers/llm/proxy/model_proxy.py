@@ -62,7 +62,7 @@ class ModelProxy:
         has_internet: bool = False,
         can_resume: bool = False,
     ) -> AsyncIterator[AgentCalls]:
-        """Serve the agent of one task while the context is open.
+        """Serve the model's API to one task's coding agent on a Unix socket, while the context is open.
 
         Args:
             origin: the task.
@@ -99,7 +99,7 @@ class ModelProxy:
             os.unlink(path)
 
     async def check_start(self, origin: Origin, model: str = "") -> None:
-        """Raise `Paused` while an agent would find its model at a usage limit, or a daily ceiling reached."""
+        """Raise `Paused` if no agent should start now, since a usage limit or a daily ceiling is reached."""
         await self._models.check_usage_limits(model)
         if not is_free(own_price(self._models.role)):
             await self._models.budgets.check_start(origin)

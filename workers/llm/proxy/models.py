@@ -24,7 +24,10 @@ KEEP_COUNTS_SECONDS = 30 * 86_400
 
 
 class Models:
-    """The models behind one role. Agents use others, too, for small work such as titles."""
+    """Builds and caches a provider, with all safeguards, for each model that a role's coding agents request.
+
+    Agents use other models than the role's own, too, for small work such as titles.
+    """
 
     def __init__(self, role: Role, access: ServerAccess, chain: Chain, has_internet: bool) -> None:
         """The arguments are those of `ModelProxy`."""
@@ -46,7 +49,7 @@ class Models:
         return self._chain.redact
 
     def provider_of(self, model: str) -> Provider:
-        """Return the provider that calls a model.
+        """Return the provider, with all safeguards, that forwards requests for a model. It is cached.
 
         Raises:
             BadInput: the agents have asked for too many models.
@@ -63,7 +66,7 @@ class Models:
         return self._providers[model]
 
     async def book(self, origin: Origin, spent: Amounts, assumption: str, model: str) -> None:
-        """Count the cost of calls that did not pass the safeguards, for their job and for Prometheus."""
+        """Record a cost that an agent incurred outside the proxy, in its job's spending and in Prometheus."""
         how = "assumed" if assumption else "told"
         self._chain.metrics.spent.labels(self.role.name, self.role.model, how).inc(spent.usd)
         origin = await self.budgets.with_ceilings(origin)
@@ -83,10 +86,11 @@ class Models:
             await self.usage_limits.check(replace(self.role, model=model))
 
     def role_for(self, model: str) -> Role:
-        """Return the role with the model of a request.
+        """Return a copy of the role for the model that a request names, with the prices that apply to it.
 
-        The role's prices hold for all models of its own server. At the vendor or a cloud they hold for
-        the model that it names, perhaps by an alias such as `sonnet`, and for unlisted ones.
+        The role's `price_*` options are dropped if the request is for another model, which has a list price.
+        They are kept for every model of a server with its own `base_url`, unless that is a cloud. An alias
+        such as `sonnet` counts as the same model as any name that contains it.
         """
         own = replace(self.role, model=model)
         if self.role.model in model or ("base_url" in own.options and self.platform is None):

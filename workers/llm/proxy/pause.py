@@ -12,7 +12,7 @@ logger = logging.getLogger(__name__)
 
 
 class PausableAgent(Protocol):
-    """The model calls of one agent."""
+    """A coding agent's connection to the proxy, as far as a stopping worker needs it to pause the agent."""
 
     def is_paused(self) -> bool: ...
 
@@ -20,7 +20,7 @@ class PausableAgent(Protocol):
 
 
 class Pause:
-    """The pause of all agents of a worker. It never ends: the worker stops next."""
+    """Holds back the model requests of all agents of a stopping worker. A pause is never lifted."""
 
     def __init__(self) -> None:
         self._is_on = False
@@ -29,7 +29,7 @@ class Pause:
 
     @contextmanager
     def including(self, agent: PausableAgent) -> Iterator[None]:
-        """Include an agent while the context is open."""
+        """Register an agent for the duration of the `with` block, so that a pause waits for it too."""
         self._agents.append(agent)
         try:
             yield
@@ -37,7 +37,10 @@ class Pause:
             self._agents.remove(agent)
 
     def holds_back(self, *, can_resume: bool) -> bool:
-        """Return whether an agent's next request has to wait for the handover."""
+        """Return whether an agent's next model request must not be sent, because the worker is stopping.
+
+        Agents whose conversation another worker can resume are held back earlier than the others.
+        """
         return self._is_on or (self._is_winding_down and can_resume)
 
     def wind_down(self) -> int:

@@ -62,7 +62,7 @@ class HttpReceiver(Receiver):
                 await self._response.write_eof()
 
     async def complete(self, reply: Reply) -> web.StreamResponse:
-        """Return the response. A recorded reply is sent now; any other reply was streamed already."""
+        """Return the HTTP response for the agent. A cached reply is sent now; others were streamed."""
         if self._response is None:
             is_document = reply.body.lstrip().startswith(b"{")
             kind = "application/json" if is_document else "text/event-stream"
@@ -73,7 +73,7 @@ class HttpReceiver(Receiver):
         return self._response
 
     def refuse(self, refused: ErrorAnswer) -> web.StreamResponse:
-        """Return an error, or cut the connection if a part of the response was sent."""
+        """Return an HTTP error response for the agent, or cut the connection if a response has begun."""
         if self._response is None:
             return web.Response(status=refused.status, body=refused.body, headers=refused.headers)
         if not self.has_ended and self._http.transport is not None:

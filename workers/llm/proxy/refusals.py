@@ -28,7 +28,7 @@ class ErrorAnswer:
 
 
 def is_final(error: AgentError) -> bool:
-    """Return whether no request of the agent can succeed any more."""
+    """Return whether an error ends all of an agent's model calls, as a wrong key or an empty budget does."""
     return not isinstance(error, CallFailed) or error.failure in (Failure.KEY, Failure.QUOTA)
 
 
@@ -66,7 +66,7 @@ def not_found(api: str, reason: str) -> ErrorAnswer:
 
 
 def invalid(api: str, reason: str) -> ErrorAnswer:
-    """Return the error for a request that must not be repeated. The agent can go on without it."""
+    """Return an HTTP 400 response in the format of `api`, for a request that the agent should not repeat."""
     return _refusal(api, 400, "invalid_request_error", reason)
 
 

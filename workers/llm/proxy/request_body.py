@@ -1,4 +1,4 @@
-"""The proxy's changes to the body of an agent's request: its output limit, and asking for usage."""
+"""Edits the JSON body of an agent's request: adds or lowers its output limit, and asks for token counts."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -14,7 +14,11 @@ LEAST_THINKING_TOKENS = 1_024
 
 
 def added_fields(request: Call, sent: Forwarded) -> dict[str, object]:
-    """Return the fields that the agent has not set, as far as the server knows them."""
+    """Return the JSON fields that the proxy adds to an agent's request.
+
+    These are a limit on output tokens, if one is needed and the agent has set none, and `stream_options`,
+    which asks for token counts. Fields that the server has refused before are left out.
+    """
     added: dict[str, object] = {}
     limit = next((name for name in sent.limits if name not in request.left_out), None)
     if limit is not None and sent.own_limit is None and request.sent_limit:
@@ -25,7 +29,11 @@ def added_fields(request: Call, sent: Forwarded) -> dict[str, object]:
 
 
 def lowered_fields(request: Call, sent: Forwarded) -> dict[str, object]:
-    """Return the fields that lower the agent's own output limit to that of the call."""
+    """Return the JSON fields to overwrite if an agent's request allows more output tokens than it may have.
+
+    For example, if the agent sent `max_tokens: 32000` and the budget pays for 8,000, the result is
+    `{"max_tokens": 8000}`. It is empty if the agent has set no limit, or one that is low enough.
+    """
     is_lower = sent.own_limit is not None and request.max_output_tokens < sent.own_limit
     if is_lower:
         return _limit_fields(sent.body, sent.limits, request.max_output_tokens)

@@ -38,19 +38,22 @@ addresses."""
 
 
 class Identities:
-    """Computes the identity of each request of an agent. Repeated parts are processed only once."""
+    """Hashes an agent's requests so that a restarted agent's requests get the same hashes as before.
+
+    The hashes of repeated parts, such as earlier messages, are cached.
+    """
 
     def __init__(self) -> None:
         self._known: dict[bytes, bytes] = {}
         """Maps each part's hash to the hash of that part without noise."""
 
     def of(self, target: str, document: Mapping[str, Any], parts: Sequence[RequestPart]) -> str:
-        """Return the hex SHA-256 of what a request asks, without what differs between two runs.
+        """Return a request's SHA-256 in hex, ignoring what differs between two runs: ids, times, durations.
 
         Args:
             target: path and query.
             document: the body.
-            parts: those of the body.
+            parts: the instructions, tools and messages of the body.
         """
         fields = {name: v for name, v in document.items() if name not in _UNREAD | PART_FIELDS}
         hashed = sha256(msgspec.json.encode((target, fields), order="sorted"))
@@ -62,7 +65,7 @@ class Identities:
 
 
 def without_noise(text: str) -> str:
-    """Return a text without what differs between two runs of the same command."""
+    """Remove from a text what differs between two runs of a command: ids, dates, durations, addresses."""
     for pattern in _NOISE:
         text = pattern.sub("", text)
     return text

@@ -15,8 +15,11 @@ _REFERENCES = ("previous_response_id", "conversation", "prompt", "cachedContent"
 
 
 def may_grow(document: Mapping[str, Any]) -> bool:
-    """Return whether the server adds to the input of a request: the results of its own tools, or what it
-    stores."""
+    """Return whether the server may bill more input than a request's body holds.
+
+    That happens if the server runs tools itself, such as a web search, or if the request refers to something
+    that the server stores, such as `previous_response_id`.
+    """
     return any(_server_tools(document)) or any(map(document.get, _REFERENCES))
 
 

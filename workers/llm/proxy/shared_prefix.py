@@ -27,14 +27,21 @@ _BILLING_HEADER = b'"x-anthropic-billing-header:'
 
 
 class FirstCall(msgspec.Struct, frozen=True, array_like=True):
-    """The call that writes a prefix to the cache. Times are in seconds on the shared clock."""
+    """The marker that one agent's call is writing a shared prompt prefix to the vendor's cache.
+
+    Other calls with that prefix wait while `is_awaited`. Times are in seconds on Redis' clock.
+    """
 
     sent_at: float
     is_awaited: bool = True
 
 
 def prefix_of(api: str, body: bytes, parts: Sequence[RequestPart]) -> str:
-    """Return a hash of a request's parts before its user's message; empty if a wait would save nothing."""
+    """Return a hash of the tools and instructions with which a new conversation begins.
+
+    It is empty if other agents could not share them through the vendor's cache: the conversation has had a
+    reply, the prefix is short, or the request is not cached or has a cache of its own.
+    """
     is_cached = api != "anthropic" or b'"cache_control"' in body
     # OpenAI keeps a cache for each such key, and Codex sends its session's id.
     has_own_cache = b'"prompt_cache_key"' in body
@@ -63,7 +70,10 @@ def _release(_first: FirstCall | None, now: float) -> tuple[FirstCall, None]:
 
 
 class PrefixSharingProvider(ProviderWrapper):
-    """A provider whose first calls with the same prefix wait for the first of them."""
+    """Delays new conversations with the same tools and instructions until the first one's reply begins.
+
+    They can then read that prefix from the vendor's cache, instead of each paying to write it.
+    """
 
     def __init__(self, provider: Provider, server: str, first_calls: AtomicMap[FirstCall]) -> None:
         super().__init__(provider)

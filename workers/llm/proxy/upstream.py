@@ -68,7 +68,7 @@ _USAGE = re.compile(rb'data: ?\{[^\n]*"choices": ?\[\][^\n]*\n(?:\r?\n)?')
 
 @dataclass(slots=True)
 class _Response:
-    """The part of a response that has been received."""
+    """The state of a model server's response while the proxy reads it and passes it on to the agent."""
 
     reader: ReplyReader | None
     body: list[bytes] = field(default_factory=list)
@@ -115,7 +115,8 @@ class ForwardingProvider(Provider):
 
     @override
     async def call(self, request: Call) -> Reply:
-        """
+        """Send an agent's request to the model server, stream the response to it, and return the reply.
+
         Raises:
             Unavailable: the agent does not wait for the response any more, so nothing was sent.
             CallFailed: there is no reply, or not a whole one.
@@ -270,5 +271,5 @@ class ForwardingProvider(Provider):
 
 
 def without(headers: Mapping[str, str], names: frozenset[str]) -> dict[str, str]:
-    """Return headers without those of these names, in lower case."""
+    """Return the headers with lower-case names, except those in `names`."""
     return {name.lower(): value for name, value in headers.items() if name.lower() not in names}

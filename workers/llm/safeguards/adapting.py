@@ -1,4 +1,4 @@
-"""Adapts requests to their server. The fleet shares a list of the API features that each has refused."""
+"""Leaves out of model requests the API features that their server has refused. The fleet shares that list."""
 
 from collections.abc import Mapping
 from dataclasses import replace

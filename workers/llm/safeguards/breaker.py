@@ -1,9 +1,10 @@
 """The circuit breaker of a model, shared by the fleet.
 
-CLOSED: calls go through. If most recent requests have failed, the last `threshold` in a row, it is OPEN:
-no call is made for `open_seconds`. Then it is HALF_OPEN: one call, of the whole fleet, is let through as a
-probe; its outcome closes the breaker, or opens it again. An agent's probe has succeeded once its reply
-begins. A probe whose process died is given up after the probe's own deadline. (M. Nygard, Release It!, 2007.)
+CLOSED: calls go through. If the last `threshold` requests have failed, and at least half of the recent ones,
+the breaker is OPEN: no call is made for `open_seconds`. Then it is HALF_OPEN: one call, of the whole fleet,
+is let through as a probe; its outcome closes the breaker, or opens it again. An agent's probe has succeeded
+once its reply begins. A probe whose process died is given up after the probe's own deadline.
+(M. Nygard, Release It!, 2007.)
 
 One worker's broken network can open the breaker, so a task that has moved gets a probe of its own.
 """
@@ -97,8 +98,10 @@ def circuit(state: BreakerState | None, now: float, limits: BreakerLimits) -> Ci
 def admit(
     state: BreakerState | None, now: float, limits: BreakerLimits, deadline: float
 ) -> tuple[BreakerState, float]:
-    """Ask to make a call that lasts at most `deadline` seconds: the new state, and the seconds to wait
-    (0: go)."""
+    """Ask the circuit breaker to admit a call. Return its new state, and the seconds to wait (0: call now).
+
+    If the call becomes the probe, other calls wait for up to its `deadline`, in seconds.
+    """
     state = state or BreakerState()
     match circuit(state, now, limits):
         case Circuit.CLOSED:
@@ -121,8 +124,11 @@ def after_call(
     began: float,
     cause: str = "",
 ) -> tuple[BreakerState, None]:
-    """Return the state after the outcome of a call that started at `began`. `failed` means a failure of the
-    service."""
+    """Return the circuit breaker's state after a call has ended: a success closes it, and failures open it.
+
+    `failed` means a failure of the service, such as a timeout. A call that `began` before the breaker opened
+    is ignored.
+    """
     state = state or BreakerState()
     if _is_late(state, began):
         return state, None
@@ -163,7 +169,8 @@ class BreakingProvider(StatefulProvider[BreakerState]):
 
     @override
     async def call(self, request: Call) -> Reply:
-        """
+        """Make a model call unless the circuit breaker is open, and report the outcome to the breaker.
+
         Raises:
             CircuitOpen: no call was made.
             CallFailed: the call failed.

@@ -1,4 +1,7 @@
-"""Holds the worst cost of a model call in each of its scopes (see `budget_scopes`), and then settles it.
+"""Reserves the most that a model call can cost in each budget that pays for it, and then books the real cost.
+
+A reservation is called a hold, and replacing it with the real cost settles it. `budget_scopes` lists the
+budgets. The log is the `jobs` topic.
 
 Outside the retries, once per call, the worst case of all its attempts is held. If the budget has less, the
 call gets a lower output limit and fewer attempts (see `worst_case`). Before the first request is sent, the
@@ -84,10 +87,13 @@ logger = logging.getLogger(__name__)
 
 
 class BudgetLog(Protocol):
-    """The job's log, as far as budgets are concerned. Every call may raise Unavailable or BusError."""
+    """Writes the costs of model calls to the `jobs` topic, and reads back what budgets need to know.
+
+    Every call may raise Unavailable or BusError.
+    """
 
     async def write(self, job_id: str, fact: CallBegun | CallEnded) -> None:
-        """Write a fact; when this returns it is on the log."""
+        """Write the start or end of a model call to the `jobs` topic, and wait for the acknowledgement."""
         ...
 
     async def ledger(self, job_id: str) -> Ledger:
@@ -103,11 +109,11 @@ class BudgetLog(Protocol):
         raise _unknown()
 
     async def group_usd(self, owner: str, name: str) -> float:
-        """Return the budget that a group has now; 0: none."""
+        """Return the current budget of a group of jobs, in dollars; 0 if it has none."""
         raise _unknown()
 
     async def unpaid_rounds(self, job_id: str) -> Mapping[str, int]:
-        """Return the rounds of a job that have to pause for lack of money, by the ids of their tasks."""
+        """Return the tasks that a job has paused for lack of money, as task id to the number of the round."""
         return {}
 
     async def working_agents(self, job_id: str, group: tuple[str, str] | None) -> int:
@@ -116,7 +122,7 @@ class BudgetLog(Protocol):
 
 
 class _NoLog(BudgetLog):
-    """The placeholder in a process without a log. It admits no call."""
+    """The `BudgetLog` of a process without Kafka. It raises Unavailable, so no call with a budget is made."""
 
     @override
     async def write(self, job_id: str, fact: CallBegun | CallEnded) -> None:
@@ -131,23 +137,26 @@ NO_LOG: BudgetLog = _NoLog()
 
 
 class CeilingSource(Protocol):
-    """The fleet's ceilings, and the ledgers of its days."""
+    """Provides the operator's spending limits (ceilings), and the daily spending that counts against them."""
 
     def now(self) -> int:
         """Return the milliseconds since the epoch."""
         ...
 
     async def ceilings(self, *, are_needed: bool) -> Ceilings:
-        """Return the ceilings. Raise `CeilingReached` if they are needed, but not known yet."""
+        """Return the operator's spending limits. Raise `CeilingReached` if they are needed but unknown."""
         ...
 
     async def ledger(self, day: int, name: str) -> Ledger:
-        """Read the costs of a daily scope from the log, up to its current end. May raise Unavailable."""
+        """Read from Kafka what an owner or the whole fleet has spent on a day. May raise Unavailable.
+
+        `name` comes from `budget_scopes.day_name`.
+        """
         ...
 
 
 class _NoCeilings(CeilingSource):
-    """The source of a process outside a fleet."""
+    """The `CeilingSource` of a process outside a fleet: there are no operator's limits."""
 
     @override
     def now(self) -> int:
@@ -167,7 +176,7 @@ NO_CEILINGS: CeilingSource = _NoCeilings()
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """The reservation for one call."""
+    """The money, tokens and time that are reserved for one model call in each budget that pays for it."""
 
     origin: Origin
     call_id: str
@@ -194,7 +203,7 @@ class Held:
 
 @dataclass(eq=False, repr=False)
 class Budgets:
-    """The budgets of all jobs and the fleet's ceilings, for one process."""
+    """Reserves and settles the cost of a process's model calls, against all budgets and ceilings."""
 
     states: AtomicMap[BudgetState]
     log: BudgetLog
@@ -206,7 +215,10 @@ class Budgets:
     """The error of each job's last paid call here, if that has failed. Such calls can use up a budget."""
 
     async def with_ceilings(self, origin: Origin) -> Origin:
-        """Return an origin with the limits that people may change while its job runs."""
+        """Return a copy of `origin` with the operator's current ceilings, and its group's current budget.
+
+        Both can be changed while the job runs.
+        """
         if origin.group:
             with suppress(Unavailable):  # the budget that is known stays
                 usd = await self.log.group_usd(origin.owner, origin.group)
@@ -214,7 +226,7 @@ class Budgets:
         return replace(origin, ceilings=await self.source.ceilings(are_needed=origin.needs_ceilings))
 
     async def has_to_pause(self, origin: Origin) -> bool:
-        """Return whether a job keeps the rest of its budget for other goals than this one."""
+        """Return whether the job has paused the calling task, to keep its budget for other goals."""
         if origin.budget.usd > 0:
             with suppress(Unavailable):  # the cap holds without any pause
                 return (await self.log.unpaid_rounds(origin.job_id)).get(origin.task_id) == origin.round
@@ -223,15 +235,16 @@ class Budgets:
     async def hold(
         self, origin: Origin, worst: Amounts, need: Need | None = None, *, may_pause: bool = False
     ) -> Held:
-        """Hold what a call may cost, or as much of it as all its scopes can spare.
+        """Reserve a call's `worst` cost in every budget and ceiling that applies, or less if `need` allows.
 
-        With `may_pause`, the wait for other jobs' calls in flight is a pause, too. A coding agent waits that
-        out instead, since a pause would stop it.
+        If calls in flight have reserved the rest of a group's or a day's money, `may_pause` raises
+        `CeilingReached`, which pauses the task. A coding agent's call gets `Unavailable` and is retried,
+        since a pause would stop the agent.
 
         Raises:
-            OverBudget: a scope does not leave as much, and never will.
-            CeilingReached: a daily scope does not leave as much today.
-            Unavailable: other calls hold it just now, or a scope's state is not known.
+            OverBudget: a budget has too little left, and waiting will not help.
+            CeilingReached: a daily ceiling has too little left today.
+            Unavailable: other calls have reserved the rest, or the spending so far is not known.
         """
         day = day_of(self.source.now())
         try:
@@ -305,10 +318,10 @@ class Budgets:
         raise _unknown()
 
     async def begin(self, held: Held, estimate: Amounts | None = None) -> None:
-        """Put a call on the log, before it is made.
+        """Write to the `jobs` topic that a model call begins, and check that its reservation still exists.
 
         Raises:
-            Unavailable: it must not be made.
+            Unavailable: either step has failed, so the call must not be made.
         """
         try:
             await self.log.write(held.origin.job_id, held.as_fact(estimate))
@@ -321,7 +334,11 @@ class Budgets:
                 raise _unknown()
 
     async def renew(self, held: Held, estimate: Amounts, *, is_logged: bool) -> None:
-        """Keep a hold for one more lease, and store the estimate: also on the log, if the call is there."""
+        """Extend a running call's reservation, and store the cost to assume if this worker dies.
+
+        The estimate goes to Redis, and to the `jobs` topic too if the call `is_logged` there. Errors are
+        ignored.
+        """
         with suppress(Unavailable, BusError):  # the last estimate stays
             for name in held.epochs:
                 await self.states.change(name, lambda state, now: renew(state, now, held.call_id, estimate))
@@ -332,8 +349,11 @@ class Budgets:
     async def end(
         self, held: Held, spent: Amounts, *, is_logged: bool, assumed: tuple[Assumed, ...] = ()
     ) -> None:
-        """Settle the hold of a call. If the call `is_logged`, the log is written first, so that a rebuilt
-        state includes the cost. A call that can't be settled counts at its last estimate."""
+        """Release a model call's reservation, and add what it has really `spent` to its budgets.
+
+        If the call `is_logged` on the `jobs` topic, its end is written there first, so that a rebuilt budget
+        includes the cost. If a write fails, the call counts at its last estimate.
+        """
         await run_to_end(self._end(held, spent, is_logged, assumed), PATIENCE_SECONDS)
 
     async def _end(self, held: Held, spent: Amounts, is_logged: bool, assumed: tuple[Assumed, ...]) -> None:
@@ -351,7 +371,10 @@ class Budgets:
                 logger.warning("a call counts at its estimate, since its cost can't be written: %s", error)
 
     def cut_off(self, held: Held, tokens: int) -> OverBudget | CeilingReached:
-        """Return the error for a reply that was longer than its hold paid for."""
+        """Return the error for a reply that was cut off after `tokens`, because the budget paid for no more.
+
+        It is `CeilingReached` if a new day would leave clearly more room, and otherwise `OverBudget`.
+        """
         scope = held.tightest
         # With no more room than today, each day would pay for the same useless reply.
         if fits_another_day(scope, held.worst + held.worst):
@@ -360,7 +383,10 @@ class Budgets:
         return scope.over_budget(f"used up: {reason}")
 
     async def check_start(self, origin: Origin) -> None:
-        """Raise `CeilingReached` if a coding agent would get a slot and a checkout only to be refused."""
+        """Raise `CeilingReached` if a daily ceiling is too nearly used up to start a coding agent.
+
+        The agent would take a slot and a checkout, only to have its first call refused.
+        """
         now = self.source.now()
         own_need = self._refused.get(origin.task_id, 0)
         origin = await self.with_ceilings(origin)
@@ -373,14 +399,14 @@ class Budgets:
                 raise ceiling_reached(scope, now)
 
     async def check(self, origin: Origin) -> None:
-        """Raise as `hold` does if a scope has nothing left. Nothing stays held."""
+        """Raise the errors of `hold` if a budget or ceiling of the caller is used up. Reserve nothing."""
         origin = await self.with_ceilings(origin)
         if origin.has_cap:
             held = await self.hold(origin, Amounts(), Need(Amounts(), ANYTHING))
             await self.end(held, Amounts(), is_logged=False)
 
     async def book(self, origin: Origin, spent: Amounts, assumption: str = "", model: str = "") -> None:
-        """Add a cost that was not held beforehand, even if it exceeds a cap.
+        """Add a cost that was not reserved beforehand to the caller's budgets, even if it exceeds them.
 
         Raises:
             Unavailable: a scope's state is not known, or the log can't be written.
@@ -435,7 +461,7 @@ def _unknown() -> Unavailable:
 
 
 class BudgetMeter(Meter):
-    """Adds up the cost of one call's attempts."""
+    """Adds up the cost of a model call's HTTP requests, and refuses a retry beyond its reservation."""
 
     def __init__(self, budgets: Budgets, held: Held, attempt: Amounts) -> None:
         """`attempt` is the worst case of one request."""
@@ -504,11 +530,11 @@ class BudgetedProvider(ProviderWrapper):
 
     @override
     async def call(self, request: Call) -> Reply:
-        """Hold the call's worst cost, make the call, and settle what it has cost.
+        """Reserve the most that the model call can cost, make the call, and book its real cost.
 
         Raises:
             OverBudget: the job's budget is used up; no call was made.
-            Unavailable: it is held by other calls, or not known; no call was made.
+            Unavailable: other calls have reserved the rest, or the spending is not known; no call was made.
         """
         origin = await self._origin_of(request)
         request = replace(request, origin=origin)

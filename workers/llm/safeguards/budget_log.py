@@ -1,4 +1,4 @@
-"""The costs of model calls on the log of their job."""
+"""Writes the costs of model calls to the `jobs` topic, and reads their totals from the projection."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

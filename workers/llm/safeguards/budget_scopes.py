@@ -1,7 +1,8 @@
-"""The scopes that pay for a model call: its account, job and group, its owner's day, and the fleet's day.
+"""Lists the budgets and ceilings, called scopes, that a model call counts against.
 
-A call needs room in each of them. An account holds a job and all its retries, follow-ups and updates. Days
-are those of UTC, and a call counts for the day on which it was admitted.
+They are its account, its job, its group, its owner's day, and the fleet's day. A call needs room in each of
+them. An account is a job with all its retries, follow-ups and updates. Days are those of UTC, and a call
+counts for the day on which it was admitted.
 """
 
 import math
@@ -28,7 +29,7 @@ ANYTHING = Amounts(nano_usd=1, tokens=1, ms=1)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scope:
-    """Calls that share a cap."""
+    """A spending limit for model calls: that of a job, a job with its retries, a group, or a day."""
 
     name: str
     """The key of the scope's state and ledger."""
@@ -56,7 +57,10 @@ def day_of(timestamp: int) -> int:
 
 
 def day_name(day: int, owner: str | None = None) -> str:
-    """Return the name of an owner's day, or of the fleet's. All jobs without an owner share the owner ""."""
+    """Return the key under which a day's spending is counted: for one owner, or the fleet if `owner` is None.
+
+    All jobs without an owner share the empty string as their owner.
+    """
     if owner is None:
         return f"fleet:{day}"
     return f"owner:{day}:{owner}"
@@ -67,7 +71,10 @@ def group_name(owner: str, group: str) -> str:
 
 
 def scopes_of(origin: Origin, day: int) -> list[Scope]:
-    """Return the scopes that limit a call. The days come last, since no waiting lifts the other caps."""
+    """Return the budgets and ceilings that limit a model call, in the order in which they are checked.
+
+    The daily ceilings come last: a task should not wait for midnight if another limit refuses it anyway.
+    """
     days = day_scopes(origin.ceilings, origin.owner, day)
     scopes = (_account_scope(origin), _job_scope(origin), _group_scope(origin), *days)
     return [scope for scope in scopes if has_cap(scope.budget)]
@@ -130,7 +137,10 @@ def _account_scope(origin: Origin) -> Scope:
 
 
 def ceiling_reached(scope: Scope, now: int) -> CeilingReached:
-    """Return the pause until a daily scope ends. `now` is in milliseconds since the epoch."""
+    """Return the error that pauses a task until midnight UTC, because a daily ceiling is reached.
+
+    `now` is in milliseconds since the epoch.
+    """
     assert scope.day is not None, "only a day ends"
     midnight = (scope.day + 1) * DAY_MS
     until = datetime.fromtimestamp(midnight / 1000, UTC)
@@ -143,7 +153,10 @@ def fits_another_day(scope: Scope, need: Amounts) -> bool:
 
 
 def refusal(scope: Scope, spent: Amounts, need: Amounts, now: int) -> OverBudget | CeilingReached:
-    """Return the error for a call that needs more than is left of a scope."""
+    """Return the error for a model call that needs more than is left of a budget or ceiling.
+
+    It is `CeilingReached` if the call fits into the next day's ceiling, and otherwise `OverBudget`.
+    """
     if fits_another_day(scope, need):
         return ceiling_reached(scope, now)
     caps = scope.budget

@@ -1,4 +1,7 @@
-"""The state of a scope (see `budget_scopes`) that workers share, and its transitions.
+"""The spending and the reservations of one budget, which workers share in Redis, and its pure transitions.
+
+Each model call reserves (holds) an amount before it is made. `budget_scopes` lists the budgets. This rule
+decides, in the words of the new call, whose least, need and worst case are three sizes of its hold:
 
     spent + my least > cap                    refused
     spent + held by others + my need > cap    I wait until those are settled; if alone, I get the rest
@@ -40,7 +43,7 @@ The spare budget is what is free after subtracting the need twice, which leaves 
 
 
 class Need(msgspec.Struct, frozen=True):
-    """How far the hold of a call can be reduced below its worst case."""
+    """The smaller reservations that a model call accepts if the budget can't spare its worst-case cost."""
 
     usual: Amounts
     """The amounts that the call needs. It waits for other calls before it accepts less."""
@@ -60,7 +63,10 @@ class Hold(msgspec.Struct, frozen=True, array_like=True):
 
 
 class BudgetState(msgspec.Struct, frozen=True, array_like=True):
-    """The spending and the holds of a scope. A state without an epoch must be rebuilt from the log."""
+    """What one budget has spent, and what running calls have reserved of it.
+
+    A state without an `epoch` was lost, and must be rebuilt from the `jobs` topic.
+    """
 
     epoch: str = ""
     """An id that changes whenever the state is rebuilt from the log."""
@@ -152,7 +158,7 @@ def _spent(state: BudgetState, now: float) -> Amounts:
 
 
 class Room(NamedTuple):
-    """The money of a scope, in billionths of a dollar."""
+    """What is left of a budget, and the smallest need that it has refused, in billionths of a dollar."""
 
     left: int
     refused: int
@@ -160,7 +166,10 @@ class Room(NamedTuple):
 
 
 def room(state: BudgetState | None, now: float, budget: Budget) -> tuple[BudgetState, Room]:
-    """Return the money that is left of a cap, without reserving any. A lost state counts as unspent."""
+    """Return a budget's state, and the money that is not spent yet. Nothing is reserved.
+
+    If Redis has lost the state, the whole budget counts as unspent.
+    """
     state = _seen(state, now)
     return state, Room(cap_of(budget).nano_usd - _spent(state, now).nano_usd, state.refused)
 
@@ -210,7 +219,11 @@ def shortened(worst: Amounts, spent: Amounts, budget: Budget) -> Amounts:
 def confirm(
     state: BudgetState | None, now: float, call_id: str, epoch: str, estimate: Amounts | None = None
 ) -> tuple[BudgetState, bool]:
-    """Return whether a call that is on the log by now may be made: the state that admitted it still holds."""
+    """Check that a call's reservation still exists, and renew it. Return the state, and whether it does.
+
+    It does not if it has expired, or if the budget's state was lost or rebuilt since `epoch`. The call must
+    not be made then.
+    """
     state = _seen(state, now)
     hold = state.held.get(call_id)
     if state.reading_until or state.epoch != epoch or hold is None or hold.until <= now:
@@ -219,8 +232,10 @@ def confirm(
 
 
 def settle(state: BudgetState | None, now: float, call_id: str, spent: Amounts) -> tuple[BudgetState, None]:
-    """Record the cost of a call. If the call has no hold, its cost is already counted, or will be read from
-    the log."""
+    """Replace a call's reservation with its real cost, and return the budget's new state.
+
+    If the call has no reservation, its cost is already counted, or will be read from the `jobs` topic.
+    """
     state = _seen(state, now)
     if state.reading_until:
         return msgspec.structs.replace(state, settled={**state.settled, call_id: spent}), None
@@ -233,8 +248,11 @@ def settle(state: BudgetState | None, now: float, call_id: str, spent: Amounts) 
 def begin_reading(
     state: BudgetState | None, now: float, epoch: str, seconds: float
 ) -> tuple[BudgetState, bool]:
-    """Claim the reading of a lost state from the log, for `seconds`. Return False if the state is not lost,
-    or is already being read."""
+    """Claim the right to rebuild a lost budget state from the `jobs` topic, for `seconds`.
+
+    Return the new state, and whether the claim succeeded. It fails if the state is not lost, or another
+    worker is rebuilding it.
+    """
     state = _seen(state, now)
     if state.epoch:
         return state, False
@@ -244,8 +262,11 @@ def begin_reading(
 def end_reading(
     state: BudgetState | None, now: float, epoch: str, ledger: Ledger | None
 ) -> tuple[BudgetState, bool]:
-    """Replace the caller's claim with the ledger, which is None if the log could not be read. Return False if
-    the claim is gone."""
+    """Finish rebuilding a lost budget state from the `ledger` that was read from the `jobs` topic.
+
+    Return the new state, and whether it was rebuilt. It is not if the claim `epoch` from `begin_reading` is
+    gone, or if `ledger` is None because reading has failed.
+    """
     state = _seen(state, now)
     if state.epoch != epoch or not state.reading_until:
         return state, False

@@ -1,4 +1,4 @@
-"""The safeguards around every model call, outside in.
+"""Wraps a model provider in all safeguards. A call passes them in this order, from the outside in:
 
     a copy of the call is kept
       recorded replies and single flight
@@ -154,7 +154,7 @@ class CountedProvider(ProviderWrapper):
 
 @dataclass(slots=True)
 class Chain:
-    """Builds the chains of one process."""
+    """Wraps model providers in all safeguards, such as budget and retries, for one process."""
 
     redis: Redis | None
     """None outside a fleet: all states are in this process, and no reply is recorded."""
@@ -257,7 +257,11 @@ class Chain:
         )
 
     def budgets(self) -> Budgets:
-        """Return the budgets. A fleet's have no local fallback: another process may have spent them."""
+        """Return this process's `Budgets`, and create them at the first call.
+
+        In a fleet they have no local fallback if Redis is unavailable: another process may have spent the
+        money.
+        """
         if self._budgets is None:
             states: AtomicMap[BudgetState] = LocalAtomicMap(self.clock)
             if self.redis is not None:
@@ -268,7 +272,10 @@ class Chain:
     def states[S: msgspec.Struct](
         self, what: str, kind: type[S], keep_seconds: int = KEEP_SECONDS
     ) -> AtomicMap[S]:
-        """Return a map that the fleet shares. It falls back to a local one while Redis is unavailable."""
+        """Return the Redis map in which the fleet shares one kind of a safeguard's state, such as `breaker`.
+
+        A map in this process takes its place while Redis is unavailable, and outside a fleet.
+        """
         if self.redis is None:
             return LocalAtomicMap(self.clock)
         shared = shared_states(self.redis, self.prefix, what, kind, keep_seconds)
@@ -305,7 +312,10 @@ def concurrent_requests(role: Role) -> int:
 def shared_states[S: msgspec.Struct](
     redis: Redis, prefix: str, what: str, kind: type[S], keep_seconds: int = KEEP_SECONDS
 ) -> RedisAtomicMap[S]:
-    """Return the fleet-wide map of one kind of state: `breaker`, `line`, `places` or `dialect`."""
+    """Return the Redis map in which the fleet shares one kind of a safeguard's state, without a fallback.
+
+    `what` names the kind, such as `breaker`, `line` (the rate limit) or `places` (the concurrency limit).
+    """
     return RedisAtomicMap(redis, f"{prefix}:{what}", kind, keep_seconds)
 
 
@@ -314,7 +324,7 @@ def budget_states(redis: Redis, prefix: str) -> AtomicMap[BudgetState]:
 
 
 async def forget_budget_states(redis: Redis, prefix: str) -> None:
-    """Have the next calls read their scopes from the log again."""
+    """Delete all budget states in Redis, so that the next calls rebuild them from the `jobs` topic."""
     async for key in redis.scan_iter(f"{{{prefix}:budget:*", count=1_000):
         await redis.unlink(key)
 

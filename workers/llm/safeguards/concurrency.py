@@ -1,8 +1,9 @@
 """Limits the concurrent requests to a model, for the whole fleet.
 
-A server that takes one at a time refuses the next, or drops the one that it is answering. The limit is an
-option of the role, or is learned from such a server: from a refusal, or from replies that were cut when
-another request began, if none ever survived that. A learned limit ends after a while, and is learned again.
+A server that takes one request at a time refuses the next, or drops the one that it is answering. The limit
+is the role's option `concurrent_requests`, or is learned from such a server: from a refusal, or from replies
+that were cut when another request began, if none ever survived that. A learned limit expires after a while.
+Each running request takes one of the limit's places.
 """
 
 import asyncio
@@ -71,7 +72,11 @@ def limit_of(state: RunningRequests | None, now: float, option: int) -> int:
 def enter(
     state: RunningRequests | None, now: float, call: str, option: int
 ) -> tuple[RunningRequests, float | None]:
-    """Take a place. Return the new state and the start time, which is None if all places are taken."""
+    """Count a request as running, unless the model's concurrency limit is reached.
+
+    Return the new state and the start time, which is None if the request has to wait. `option` is the role's
+    `concurrent_requests`, or 0.
+    """
     state = state or RunningRequests()
     limit = limit_of(state, now, option)
     leases = {name: until for name, until in state.leases.items() if until > now} if limit else {}
@@ -92,7 +97,7 @@ def renew(state: RunningRequests | None, now: float, call: str) -> tuple[Running
 def leave(
     state: RunningRequests | None, now: float, call: str, began: float, failed: CallFailed | None
 ) -> tuple[RunningRequests, None]:
-    """Free a call's place, and update the learned limit from the call's outcome."""
+    """Count a request to a model as ended, and learn the server's concurrency limit from its outcome."""
     state = state or RunningRequests()
     leases = {name: until for name, until in state.leases.items() if name != call}
     state = msgspec.structs.replace(state, leases=leases)
@@ -122,8 +127,10 @@ def _without_guess(state: RunningRequests) -> RunningRequests:
 
 
 class NoPlace(ModelUnavailable):
-    """No call was made: the model answers as many requests as it can. The task waits, without using up an
-    attempt, and without its slot."""
+    """No call was made, because the model's limit on concurrent requests is reached.
+
+    The task gives up its slot and waits, without using up an attempt.
+    """
 
     def __init__(self, name: str) -> None:
         reason = "it is answering as many requests as it takes at a time (the option concurrent_requests)"
@@ -131,7 +138,7 @@ class NoPlace(ModelUnavailable):
 
 
 class ConcurrentProvider(StatefulProvider[RunningRequests]):
-    """A provider that sends a model only as many requests at a time as it takes."""
+    """A provider that makes calls wait while the fleet is at a model's limit on concurrent requests."""
 
     def __init__(self, provider: Provider, name: str, states: AtomicMap[RunningRequests], limit: int) -> None:
         """`limit` is the role's, or 0 for none."""
@@ -140,7 +147,8 @@ class ConcurrentProvider(StatefulProvider[RunningRequests]):
 
     @override
     async def call(self, request: Call) -> Reply:
-        """
+        """Wait until the model's concurrency limit allows another request, and then make the call.
+
         Raises:
             NoPlace: no call was made.
             CallFailed: the call failed.

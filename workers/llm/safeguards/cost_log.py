@@ -25,7 +25,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(slots=True)
 class CallCost(Meter):
-    """Adds up the cost of one call's requests, and limits nothing."""
+    """Adds up the cost of the HTTP requests of a model call that has no budget. It refuses no request."""
 
     spent: Amounts = field(default_factory=Amounts)
     assumed: tuple[Assumed, ...] = ()
@@ -43,7 +43,7 @@ class CallCost(Meter):
             self.assumed += (Assumed(nano_usd=spent.nano_usd, reason=assumption),)
 
     async def write(self, log: BudgetLog, origin: Origin) -> None:
-        """Write the call to its job's log, unless it was free. A failure is only logged."""
+        """Write the call's cost to the `jobs` topic, unless it was free. A failure only logs a warning."""
         if not (self.spent.nano_usd and origin.job_id):
             return
         call_id = uuid.uuid4().hex
@@ -60,7 +60,7 @@ class CallCost(Meter):
 
 
 class CostLoggingProvider(ProviderWrapper):
-    """A provider that writes what the calls of jobs without a budget have cost, however they end."""
+    """A provider that writes the cost of each call without a budget to the `jobs` topic, however it ends."""
 
     def __init__(self, provider: Provider, log: BudgetLog) -> None:
         super().__init__(provider)

@@ -39,7 +39,7 @@ _USUAL_REPLY = ReplySize(tokens=1_500, seconds=12.0)
 
 
 def reported_tokens(partial: PartialReply) -> Tokens | None:
-    """Return what a failed request is billed, if the server has reported all of it."""
+    """Return the tokens that a failed request is billed for; None if they have to be estimated."""
     tokens = partial.tokens
     if partial.has_error and not (partial.has_output or partial.streamed_chars):
         return tokens or Tokens(0, 0, 0)

@@ -29,9 +29,9 @@ no reply, and nothing is charged."""
 
 
 def price_for(request: Call, role: Role, price: Price | None) -> Price | None:
-    """Return the price of a call.
+    """Return `price`, or a cautious assumed price if it is None and a budget in dollars limits the call.
 
-    A model without a price may be free, so a price is assumed only if a budget limits money.
+    Without such a budget, a model without a price counts as free.
     """
     needs_one = request.origin is not None and request.origin.limits_money
     if price is None and needs_one:
@@ -48,7 +48,7 @@ def _is_free(error: BaseException, partial: PartialReply) -> bool:
 
 
 class MeteredProvider(ProviderWrapper):
-    """A provider whose replies carry their cost, and whose requests are counted by the call's meter."""
+    """A provider that computes each request's cost, for the reply, the call's `Meter` and Prometheus."""
 
     def __init__(
         self,
@@ -67,7 +67,7 @@ class MeteredProvider(ProviderWrapper):
 
     @override
     async def call(self, request: Call) -> Reply:
-        """Make one HTTP request.
+        """Make one HTTP request to the model, and count its cost, which is estimated if no usage is reported.
 
         Raises:
             Unavailable: the request must not be sent.

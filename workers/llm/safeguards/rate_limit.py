@@ -52,7 +52,10 @@ class Rates:
 
 
 class LineState(msgspec.Struct, frozen=True, array_like=True):
-    """The queue of calls to a model. Times are in seconds on the shared clock."""
+    """The shared state of a model's rate limit: when the next call is due, and how far 429s have slowed it.
+
+    Times are in seconds on Redis' clock.
+    """
 
     requests_due: float = 0.0
     tokens_due: float = 0.0
@@ -68,8 +71,10 @@ class LineState(msgspec.Struct, frozen=True, array_like=True):
 def take_place(
     state: LineState | None, now: float, rates: Rates, tokens: int, max_wait: float = LONGEST_WAIT
 ) -> tuple[LineState, float]:
-    """Take the next place in line, unless it is due later than `max_wait` allows: the new state, and the
-    seconds until the place is due."""
+    """Reserve the next start time that a model's rate limit allows. Return the new state, and the wait.
+
+    If the wait, in seconds, is longer than `max_wait`, nothing is reserved.
+    """
     state = state or LineState()
     start = max(now, state.closed_until)
     requests_due = state.requests_due
@@ -119,14 +124,14 @@ def adapt_rate(
 
 
 def settled(state: LineState | None, rates: Rates, reserved: int, used: int) -> LineState:
-    """Return the state once it is known how many tokens a call took."""
+    """Return the rate limit's state after correcting a call's `reserved` tokens to those it really `used`."""
     state = state or LineState()
     back = 60.0 / (rates.tokens_per_minute * state.share) * (reserved - used)
     return msgspec.structs.replace(state, tokens_due=state.tokens_due - back)
 
 
 def left_line(state: LineState | None, rates: Rates, reserved: int) -> LineState:
-    """Return the state after the last call in line has given up its place."""
+    """Return the rate limit's state after giving back the reservation of a call that was never sent."""
     state = state or LineState()
     unsent = msgspec.structs.replace(state.recent, sent=max(0.0, state.recent.sent - 1))
     state = msgspec.structs.replace(state, recent=unsent)
@@ -149,7 +154,7 @@ class LineTooLong(ModelUnavailable):
 
 
 class LimitedProvider(StatefulProvider[LineState]):
-    """A provider that waits for its place in line."""
+    """A provider that delays calls to keep the fleet within a model's requests and tokens per minute."""
 
     def __init__(
         self,
@@ -166,7 +171,8 @@ class LimitedProvider(StatefulProvider[LineState]):
 
     @override
     async def call(self, request: Call) -> Reply:
-        """
+        """Wait until the model's rate limit allows the call, make it, and adapt the rate to its outcome.
+
         Raises:
             LineTooLong: no call was made.
             Unavailable: no call was made, and the place in line is given back.

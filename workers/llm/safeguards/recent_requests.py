@@ -18,7 +18,10 @@ Otherwise a few refusals would be the majority of a quiet fleet's requests.
 
 
 class RecentRequests(msgspec.Struct, frozen=True, array_like=True):
-    """Weighted counts of the requests to a model. Times are in seconds on the shared clock."""
+    """Counts of the sent and the failed requests to a model, in which older requests weigh less.
+
+    Times are in seconds on Redis' clock.
+    """
 
     sent: float = 0.0
     failed: float = 0.0

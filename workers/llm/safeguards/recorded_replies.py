@@ -87,16 +87,22 @@ logger = logging.getLogger(__name__)
 
 
 class ReplyStore(Protocol):
-    """Stores replies, and the leases on prompts. Every method may raise Unavailable."""
+    """Caches model replies by the prompt's hash, with a lease so that only one worker sends each prompt.
+
+    Every method may raise Unavailable.
+    """
 
     async def claim(self, prompt: str, holder: str) -> Reply | bool:
-        """Return a prompt's reply, or else take its lease. Return False if another holder has that."""
+        """Return the stored reply to a prompt. Without one, try to take the lease for asking the model.
+
+        Return True if `holder` has the lease now, and False if another caller has it.
+        """
         ...
 
     async def put(self, prompt: str, reply: Reply) -> None: ...
 
     async def renew(self, prompt: str, holder: str) -> None:
-        """Extend a lease, or take it again if it was lost and nobody else has it."""
+        """Extend `holder`'s lease for sending a prompt, or retake it if it was lost and is still free."""
         ...
 
     async def release(self, prompt: str, holder: str) -> None: ...

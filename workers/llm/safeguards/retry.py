@@ -47,7 +47,7 @@ def retrying(
     seconds: float,
     attempts: int = 0,
 ) -> AsyncRetrying:
-    """Return the retry loop of one call. Only transient failures are passed to `should_retry`.
+    """Return tenacity's retry loop for a model call. Only transient failures are passed to `should_retry`.
 
     The loop ends after `attempts` if that is set, and otherwise if its next pause would outlast `seconds`.
     """
@@ -80,7 +80,7 @@ class RetryingProvider(ProviderWrapper):
         """Call with retries. The deadline covers all attempts and the pauses between them.
 
         Raises:
-            ModelUnavailable: the model has no room for this fleet now: the task waits.
+            ModelUnavailable: a rate limit or the circuit breaker refuses calls now, so the task waits.
             CallFailed: the last attempt's failure, with how often it came in a row.
         """
         failures: list[CallFailed] = []

@@ -53,7 +53,10 @@ class AtomicMap[S: msgspec.Struct](Protocol):
     """Named values of one type, each of which is changed atomically."""
 
     async def change[R](self, name: str, change: Change[S, R]) -> R:
-        """Change a value atomically, and return the function's result. It may be called more than once.
+        """Apply the function `change` to a value atomically, and return the result that it gives besides.
+
+        `change` gets the old value and the time, and returns the new value and a result. After a concurrent
+        write, it is called again.
 
         Raises:
             Unavailable: the store can't be reached.
@@ -64,7 +67,10 @@ class AtomicMap[S: msgspec.Struct](Protocol):
 
 
 class StatefulProvider[S: msgspec.Struct](ProviderWrapper):
-    """A safeguard whose state is the value `name` in `states`, one for each provider, server and model."""
+    """Base class of the provider wrappers, such as the circuit breaker, whose state the fleet shares.
+
+    The state is the entry `name` of the map `states`. There is one for each provider, server and model.
+    """
 
     def __init__(self, provider: Provider, name: str, states: AtomicMap[S]) -> None:
         super().__init__(provider)
@@ -94,7 +100,10 @@ class LocalAtomicMap[S: msgspec.Struct](AtomicMap[S]):
 
 
 class RedisAtomicMap[S: msgspec.Struct](AtomicMap[S]):
-    """A map that the fleet shares. It uses Redis' clock, so the clocks of the processes need not agree."""
+    """Named values in Redis that all processes of a fleet change by compare and set.
+
+    Times come from Redis' clock, so the clocks of the processes need not agree.
+    """
 
     _scripts = (_READ, _SET)
 
@@ -149,8 +158,10 @@ class RedisAtomicMap[S: msgspec.Struct](AtomicMap[S]):
 
 
 class VolatileAtomicMap[S: msgspec.Struct](RedisAtomicMap[S]):
-    """A map whose values count as absent after a restart or failover of Redis, which may have brought back
-    outdated ones."""
+    """A shared map in Redis whose values count as absent after Redis has restarted or failed over.
+
+    Redis may have brought back outdated values then.
+    """
 
     _scripts = (_READ_OF_RUN, _SET_IN_RUN)
 

@@ -47,7 +47,7 @@ class TracedProvider(ProviderWrapper):
 
 
 class WatchedProvider(ProviderWrapper):
-    """A provider that adds an event to the current span when calls to a model are suspended."""
+    """A provider that adds an event to the current span if a call is not made, as when a breaker is open."""
 
     def __init__(self, provider: Provider, tracing: Tracing) -> None:
         super().__init__(provider)

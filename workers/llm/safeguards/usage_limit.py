@@ -26,7 +26,7 @@ LOOK_SECONDS = 15.0
 
 
 class UsageLimit(msgspec.Struct, frozen=True, array_like=True):
-    """The latest usage limit of a model."""
+    """The end of a vendor's usage limit, such as a subscription's weekly one, and the user's message."""
 
     until: float = 0.0
     """The end of the limit, in seconds on the shared clock."""
@@ -43,7 +43,7 @@ class UsageLimitReached(ModelUnavailable, Paused):
 
 
 def account_of(role: Role) -> str:
-    """Name what a usage limit belongs to: provider, server and model, with the login or key that pays."""
+    """Return the key under which a role's usage limit is stored: provider, server, model and payer."""
     payer = "a login" if "login" in role.options else role.options.get("key", "")
     if payer:
         return f"{server_of(role)} with {payer}"
@@ -51,7 +51,7 @@ def account_of(role: Role) -> str:
 
 
 class UsageLimits:
-    """The usage limits of a fleet, by `account_of`."""
+    """Stores for the whole fleet which vendor accounts have reached a usage limit, and until when."""
 
     def __init__(self, states: AtomicMap[UsageLimit], now: Callable[[], int]) -> None:
         """`now` gives milliseconds since the epoch."""
@@ -70,7 +70,7 @@ class UsageLimits:
             raise UsageLimitReached(server_of(role), reason, seconds)
 
     async def note(self, role: Role, seconds: float, cause: str) -> UsageLimitReached:
-        """Store a limit that lasts for `seconds` from now, and return its error."""
+        """Store that a role's account is at its usage limit for `seconds`. Return the error to raise."""
         end = datetime.fromtimestamp(self._now() / 1000 + seconds, UTC).astimezone()
         reason = f"usage limit reached, next call at {end:%Y-%m-%d %H:%M %Z}: {cause.rstrip('.')}"
         await self._states.change(account_of(role), lambda _, now: (UsageLimit(now + seconds, reason), None))
@@ -78,13 +78,13 @@ class UsageLimits:
 
 
 async def forget_usage_limits(redis: Redis, prefix: str) -> None:
-    """Have the next calls find out again whether there is a limit."""
+    """Delete all stored usage limits from Redis, so that the next calls try the vendors again."""
     async for key in redis.scan_iter(f"{{{prefix}:{MAP_NAME}:*", count=1_000):
         await redis.unlink(key)
 
 
 class UsageLimitedProvider(ProviderWrapper):
-    """A provider that sends nothing while its usage limit lasts."""
+    """A provider that refuses calls while the account is at a usage limit, and stores new limits."""
 
     def __init__(self, provider: Provider, role: Role, limits: UsageLimits) -> None:
         super().__init__(provider)

@@ -33,8 +33,10 @@ def cost_of(tokens: Tokens, price: Price | None) -> Amounts:
 
 
 def worst_of(request: Call, price: Price | None) -> Amounts:
-    """Return the most that one request can cost, without its time: a token is at least one byte,
-    none of the prompt is in the server's cache, and the reply is as long as it may be."""
+    """Return the most money and tokens that one request to a model can cost.
+
+    This assumes a token for each byte of input, no cache hits, and a reply as long as the output limit.
+    """
     into = most_input(request)
     out = request.max_output_tokens
     money = 0
@@ -46,7 +48,7 @@ def worst_of(request: Call, price: Price | None) -> Amounts:
 
 
 def demand_of(request: Call, price: Price | None, attempts: int) -> tuple[Amounts, Need]:
-    """Return the worst case of all attempts of a call, and the smaller amounts that it can accept."""
+    """Return what to reserve for a model call: the worst cost of all attempts, and the least it accepts."""
 
     def cost(output: int, seconds: float, times: int = 1) -> Amounts:
         attempt = worst_of(replace(request, max_output_tokens=output), price)
@@ -64,7 +66,7 @@ def demand_of(request: Call, price: Price | None, attempts: int) -> tuple[Amount
 
 
 def fitted(request: Call, price: Price | None, held: Amounts) -> Call:
-    """Return the call with the longest output and deadline that are held for it."""
+    """Return a copy of the call whose output limit and deadline fit into the reserved amounts, `held`."""
 
     def is_too_much(output: int) -> bool:
         return not covers(held, worst_of(replace(request, max_output_tokens=output), price))

@@ -17,7 +17,7 @@ def pause_after(failures: int, pauses: Pauses) -> float:
 
 
 def until_tick(now: float, period: float) -> float:
-    """Return the seconds to the multiple of a period that is nearest to one period from now.
+    """Return the seconds to sleep, about one `period`, so as to wake at a multiple of `period`.
 
     Tasks that poll on the same ticks wake their process once, and share their requests to Redis.
     """

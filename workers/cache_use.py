@@ -19,7 +19,10 @@ _LOSSES = Counter[Path]()
 
 
 class FolderUse:
-    """The use of a folder from which codeconvoy itself removes nothing until `close`."""
+    """Watches a folder of the cache that this process uses, to notice if somebody else deletes it.
+
+    codeconvoy itself must remove nothing from the folder until `close`.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -28,7 +31,7 @@ class FolderUse:
         _OPEN.add(self)
 
     def inspect(self) -> bool:
-        """Count a new loss of files. Return whether the folder has never lost any."""
+        """Check whether watched files have vanished, and count that. Return True if none ever has."""
         with _LOCK:
             if self in _OPEN and not all(map(os.path.lexists, self._watched)):
                 self._is_whole = False
@@ -43,7 +46,10 @@ class FolderUse:
 
 
 def count_losses(cache: Path) -> int:
-    """Return a number that grows whenever a folder in use has lost files."""
+    """Return how often files have vanished from the folders in `cache` that this process uses.
+
+    A caller compares two results, to see whether somebody has emptied the cache in between.
+    """
     root = cache.resolve()
     with _LOCK:
         for use in _OPEN.copy():

@@ -1,4 +1,4 @@
-"""Lets a write finish although its task is cancelled, and ends a thread with its task."""
+"""Helpers for asyncio's cancellation: let a write finish first, and stop a computation in a thread."""
 
 import asyncio
 import threading
@@ -11,15 +11,15 @@ CANCELLED = ContextVar[threading.Event]("cancelled")
 
 
 def raise_if_cancelled() -> None:
-    """End a long computation in a thread, if the work that has started it was cancelled."""
+    """Raise `CancelledError` in a thread if the asyncio work that has started the thread was cancelled."""
     if (cancelled := CANCELLED.get(None)) and cancelled.is_set():
         raise asyncio.CancelledError
 
 
 async def run_to_end(work: Coroutine[Any, Any, None], seconds: float) -> None:
-    """Wait for a write that must not be cut off. If this is cancelled, the write gets `seconds` to finish.
+    """Await `work`. If the caller is cancelled, give `work` up to `seconds` to finish before passing that on.
 
-    Its record may be on its way to the log, and whoever comes next must find it there.
+    This is for writes: a record may be on its way to Kafka, and the task's next worker must find it there.
     """
     running = asyncio.ensure_future(work)
     try:

@@ -39,9 +39,10 @@ def is_reserve_used_up(folders: Iterable[Path]) -> bool:
 
 
 def lacking_reserve(stats: os.statvfs_result, share: float = 1.0) -> str:
-    """Return `share` of the reserve as text, such as `500 MB`, if less than that is free; else empty.
+    """Check a file system's free bytes and inodes against the reserve, scaled by `share`.
 
-    A file system that reports a total of 0 has no limit.
+    Return the required amount as text, such as `500 MB`, if less is free, and otherwise an empty string. A
+    file system that reports a total of 0 has no limit.
     """
     reserve = share * min(RESERVE_BYTES, RESERVE_SHARE * stats.f_blocks * stats.f_frsize)
     if stats.f_bavail * stats.f_frsize < reserve:
@@ -53,9 +54,9 @@ def lacking_reserve(stats: os.statvfs_result, share: float = 1.0) -> str:
 
 
 def raise_if_full(error: Exception, *folders: Path) -> None:
-    """Check whether a full disk explains an error: by its number, or else by a write to each folder.
+    """Raise `Exhausted` if a full disk explains an error: by its errno, or by a test write to each folder.
 
-    git and libgit2 report no number, and `statvfs` does not show a user's quota.
+    git and libgit2 report no errno, and `statvfs` does not show a user's quota.
 
     Raises:
         Exhausted: a disk is full.

@@ -1,8 +1,10 @@
-"""Decides whose a failure is, and how long a task waits for a service. Pure.
+"""Decides whether a task's work, its worker or a service is to blame for a failure, and how long to wait.
 
-`owners_of` decides by the type of an error. A failed command has no type, so `judge_download` first decides
-by the evidence of `InstallOutages`. `judge_wait` ends a wait, which `OutageLimit` times.
-`owner_of_command` then decides by its exit status, and by the programs that other workers have.
+That decides whether the task fails, moves to another worker, or waits. All functions here are pure.
+
+`owners_of` decides by the type of an error. A failed command has no type. So `judge_download` first checks
+the evidence of `InstallOutages` for an outage, and `owner_of_command` then decides by the exit status, and by
+the programs that other workers have. `judge_wait` ends a wait, which `OutageLimit` times.
 """
 
 from enum import Enum, auto
@@ -28,7 +30,7 @@ DOWNLOAD_PATIENCE = 1800.0
 
 
 class FailureOwner(Enum):
-    """The party that has to mend a failure."""
+    """The party to blame for a task's failure: the work, the worker's machine, or an outside service."""
 
     WORK = auto()
     """The task's round ends."""
@@ -39,7 +41,7 @@ class FailureOwner(Enum):
 
 
 class FailureOwners(NamedTuple):
-    """The owner that is suspected first, and the one that remains if no other worker does better."""
+    """Who is blamed for a failure at `first`, and who at `last`, if no other worker does better."""
 
     first: FailureOwner
     last: FailureOwner
@@ -67,9 +69,9 @@ def owners_of(error: Exception, kind: WorkRules) -> FailureOwners:
 
 
 def owner_of_command(*, is_unstarted: bool, lacks_programs: bool) -> FailureOwner:
-    """Return the first suspect for a failed check, `prepare`, hook or finder.
+    """Return whether the worker or the work is first blamed for a failed check, `prepare`, hook or finder.
 
-    A control run can't clear the worker, since only the change may need a tool.
+    A run without the change can't clear the worker, since only the change may need the missing tool.
 
     Args:
         is_unstarted: the exit status or a stand-in shows that a program could not start.
@@ -86,7 +88,7 @@ def lacks_model_access(error: Exception) -> bool:
 
 
 class FailureVerdict(Enum):
-    """The consequence of a failure that may be a service's."""
+    """What a task does after a failure that may be an outage: fail, repeat, wait, or stop waiting."""
 
     FAILED = auto()
     """The failure counts."""
@@ -98,7 +100,7 @@ class FailureVerdict(Enum):
 
 
 class OutageSign(NamedTuple):
-    """A failure that the work does not explain: of the base commit's install, or of a connection."""
+    """Evidence of an outage: the install also fails at the base commit, or a connection fails."""
 
     description: str
     seconds: float
@@ -108,7 +110,11 @@ class OutageSign(NamedTuple):
 
 
 def judge_download(sign: OutageSign | None, *, may_repeat: bool) -> FailureVerdict:
-    """Judge a failed command that has used the network."""
+    """Decide whether a task waits, repeats or fails after a command that uses the network has failed.
+
+    With a `sign` of an outage, the task waits for a limited time. Without one, the command is repeated if it
+    `may_repeat`, and otherwise its failure counts.
+    """
     if sign is not None:
         patience = DOWNLOAD_PATIENCE if sign.is_known else Outage.SHORT_PATIENCE
         if sign.seconds < patience:
@@ -121,7 +127,10 @@ def judge_download(sign: OutageSign | None, *, may_repeat: bool) -> FailureVerdi
 
 
 def judge_wait(error: Outage | DoubtfulRefusal, seconds: float, *, may_pause: bool) -> FailureVerdict:
-    """Judge an error that a task has met for some seconds."""
+    """Decide whether a task keeps waiting for a service that has been failing with `error` for `seconds`.
+
+    A task that must not pause fails at once.
+    """
     if not may_pause:
         return FailureVerdict.FAILED
     patience = error.patience if isinstance(error, Outage) and error.is_known else Outage.SHORT_PATIENCE

@@ -26,7 +26,10 @@ def is_in_container() -> bool:
 
 
 def needs_container() -> bool:
-    """Return whether `convoy container` is this machine's only way to a sandbox. This starts no program."""
+    """Return whether this machine can run sandboxes only through `convoy container`.
+
+    That holds on macOS, and on Linux without `bwrap`. The check starts no program.
+    """
     system: str = sys.platform
     if system == "linux":
         return not (shutil.which("bwrap") or is_in_container())
@@ -34,7 +37,7 @@ def needs_container() -> bool:
 
 
 def advise_installing(usual: str, package: str = "NAME") -> str:
-    """Return the remedy for a missing tool. In the container, the user's own programs can't help."""
+    """Return the advice for a missing tool: `usual`, or inside `convoy container`, how to add `package`."""
     if not is_in_container():
         return usual
     return (
@@ -44,14 +47,14 @@ def advise_installing(usual: str, package: str = "NAME") -> str:
 
 
 def advise_on_missing_file(usual: str) -> str:
-    """Return the remedy for a file that a user has named. It may exist outside the container."""
+    """Return the advice for a missing file: `usual`, or inside `convoy container`, to copy it there."""
     if not is_in_container():
         return usual
     return "The container has only your repository: copy the file there, without a commit, or check the path"
 
 
 def container_remedy() -> str:
-    """Return how to run a local fleet on this system; empty on Linux."""
+    """Return advice on running a local fleet on Windows or macOS, by WSL or a container; empty on Linux."""
     system: str = sys.platform  # so that mypy checks the other branches
     if system == "linux":
         return ""

@@ -22,13 +22,16 @@ def digest_names(names: Iterable[str]) -> str:
 
 
 def has_further_program(other: str, own: str) -> bool:
-    """Return whether the other digest has a name that this one lacks. An empty digest is unknown."""
+    """Return whether the digest `other` shows a program that the digest `own` lacks; False if one is ""."""
     pairs = zip(other.split(), own.split(), strict=False)
     return any(theirs != ours and theirs[:2] >= ours[:2] for theirs, ours in pairs)
 
 
 def digest_folders(folders: Iterable[str]) -> str:
-    """Return the digest of the names in these folders, which are listed again only if one has changed."""
+    """Return the digest of the file names in these folders, such as those of a PATH.
+
+    The folders are listed again only if one of them has changed.
+    """
     return _digest_versions(tuple((folder, _changed_at(folder)) for folder in folders))
 
 

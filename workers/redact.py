@@ -83,7 +83,10 @@ _obtaining = threading.Lock()
 
 
 def add_secret(secret: str) -> None:
-    """Make every redactor of this process remove a secret. The last hundred or more are remembered."""
+    """Make every `Redactor` of this process remove a secret that was obtained after startup, such as a token.
+
+    At least the last hundred such secrets are remembered.
+    """
     global _obtained
     with _obtaining:
         _obtained = tuple(dict.fromkeys((*_ordered([secret]), *_obtained)))[:_MAX_OBTAINED]
@@ -134,7 +137,7 @@ class Redactor:
         return shortened
 
     def without_given_away(self, answer: str, asked: str) -> str:
-        """Remove our own secrets from a reply, unless the request held them too.
+        """Remove this process's secrets from a server's `answer`, unless the request, `asked`, held them too.
 
         A secret that could be an ordinary word is kept, such as the dummy key `not-needed`. Replacing it
         could corrupt the answer.
@@ -189,7 +192,10 @@ def _ordered(secrets: Iterable[str]) -> tuple[str, ...]:
 
 
 def spellings(secret: str) -> frozenset[str]:
-    """Return the ways in which a secret may be written; none for a short one or a plain word."""
+    """Return a secret as it may appear in text: plain, URL-quoted, escaped as in JSON or Python, or base64.
+
+    A short secret or a plain word has no spellings, since it would match ordinary text.
+    """
     if len(secret) < SHORTEST or (secret.isalpha() and len(secret) < _SURE):
         return frozenset()
     return frozenset(

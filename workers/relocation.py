@@ -45,7 +45,7 @@ class FailedTry(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Suspicion:
-    """A failure for which a task has left this worker."""
+    """A failed step that may be this worker's fault, and for which the task moves to another worker."""
 
     step: str
     reason: str
@@ -55,7 +55,11 @@ class Suspicion:
 
 @dataclass(slots=True)
 class Relocation:
-    """The link between one run of a task and its engine."""
+    """Tracks on which workers a running task has failed, and to which other workers it could still move.
+
+    The pool engine creates one for each run of a task, and the functions of this module find it in the
+    context.
+    """
 
     earlier: Sequence[FailedTry] = ()
     other_workers: Callable[[], Collection[str]] = tuple
@@ -92,7 +96,11 @@ _CURRENT = ContextVar[Relocation | None]("relocation", default=None)
 
 
 def next_workers(workers: Collection[str], tries: Sequence[FailedTry]) -> list[str]:
-    """Return those of the workers to which a failed task may be sent."""
+    """Return those of the `workers` to which a task may be sent after its failed `tries`.
+
+    Usually these are the workers on which it has not failed. The module's docstring has the two exceptions,
+    for a task that moves only because another worker has more programs.
+    """
     if tries and tries[-1].among:
         return sorted(set(workers).intersection(tries[-1].among))
     suspected = [failed for failed in tries if not failed.among]
@@ -121,9 +129,10 @@ def current_relocation() -> Relocation:
 def suspect_worker(
     step: str, reason: str, self_test: SelfTest | None = None, *, among: Sequence[str] = ()
 ) -> None:
-    """Move the running task to another worker. Return if the failure of this step has to count instead.
+    """Report a failed step that may be this worker's fault. Raise `Relocated` if another worker can try it.
 
-    `among` is a result of `untried_with_more_programs`, if nothing else points to this worker.
+    If this returns, no other worker is left, and the failure counts. `among` limits the move to workers with
+    more programs (see `untried_with_more_programs`), if nothing else points to this worker.
 
     Raises:
         Relocated: another worker gets the task.
@@ -139,15 +148,15 @@ def suspect_worker(
 
 
 def has_failed_elsewhere(step: str) -> bool:
-    """Return whether the running task has come here because of this step, and has not yet repeated it."""
+    """Return whether this step of the running task has failed on another worker, and has not yet run here."""
     relocation = current_relocation()
     return step not in relocation.decided and any(failed.step == step for failed in relocation.earlier)
 
 
 def claim_probe(service: str) -> bool:
-    """Return whether the running task has moved here, and asks for this service for the first time.
+    """Return whether the running task may try a service although the fleet regards it as unavailable.
 
-    The service may count as unavailable only because the task's former worker can't reach it.
+    A task that has moved here may do so once for each service: perhaps only its former worker can't reach it.
     """
     relocation = current_relocation()
     is_first = service not in relocation.probed

@@ -1,6 +1,7 @@
 """Runs a short-lived program to its end, with a timeout.
 
-Every failure is an `OSError`: the system's own if the program can't be started, or one of the two below.
+Every failure is an `OSError`: the system's own if the program can't be started, `ProgramTimeout`, or
+`ProgramFailed`.
 """
 
 import os

@@ -83,7 +83,10 @@ class RenewedToken:
 
 
 def command_token(command: str, setting: str) -> RenewedToken:
-    """Return the token that a shell command prints. `setting` names the command in errors."""
+    """Return a `RenewedToken` that runs a shell command whenever it needs a new token.
+
+    `setting` names the command in errors.
+    """
     return RenewedToken(lambda: run_token_command(command, setting), CACHE_SECONDS)
 
 

@@ -1,4 +1,6 @@
-"""The entries of groups in the index of jobs.
+"""The entries in Redis' index of jobs by which the jobs and tickets of a group are found.
+
+NAME is the group's name, and "it" is the job. A `~` in place of JOB marks an entry of the group itself.
 
 ~d:NAME OWNER ~         the group's own `GroupRecord`
 ~g:NAME OWNER JOB       the job is in the working set of this group; holds its `GroupMember`
@@ -37,7 +39,7 @@ def by_ticket_owner(owner: str) -> str:
 
 
 def by_ticket(owner: str, key: str, group: str = "") -> str:
-    """Return the index prefix of an owner's tickets with a key: in one group, or else in all."""
+    """Return the index prefix that finds an owner's jobs for ticket `key`, in `group` or in all groups."""
     in_all_groups = by_ticket_owner(owner) + key + END
     return f"{in_all_groups}{group}{END}" if group else in_all_groups
 
@@ -71,13 +73,16 @@ def _name_entry(prefix: str, key: str, job_id: str) -> str:
 
 
 def group_of(entry: str) -> tuple[str, str]:
-    """Return the owner and the name of the group that an entry begins with."""
+    """Parse an index entry such as `~q:NAME OWNER JOB`, and return the group's owner and name."""
     name, owner, _ = entry.partition(":")[2].split(END, 2)
     return owner, name
 
 
 def dump_erased(keys: Iterable[str], partition: int, partitions: int) -> dict[str, bytes]:
-    """Return the entries of the groups in old marks. Each is in the partition of its last job."""
+    """Return a partition's index entries for groups whose history only old markers of `convoy prune` hold.
+
+    `keys` are those markers' keys. A group's entry belongs to the partition of its last job.
+    """
     entries: dict[str, bytes] = {}
     for group in groups_in(keys).values():
         if partition_of(group.last_job, partitions) == partition:

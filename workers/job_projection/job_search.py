@@ -18,10 +18,11 @@ def latest_first(jobs: Iterable[JobState]) -> list[JobState]:
 async def with_families(
     projection: Jobs, jobs: Iterable[JobState], prefixes: Iterable[str] = ()
 ) -> list[JobState]:
-    """Return these jobs and those with these prefixes in the index, with all earlier and later attempts.
+    """Return `jobs` and the jobs that the index `prefixes` find, with all their earlier and later attempts.
 
-    If one of those attempts has also carried other goals, their past is left out. On a branch where each job
-    carries the goal of the one before, that past would be all history.
+    Attempts are jobs that continue one another, such as retries and follow-ups. If such an attempt has also
+    carried other goals, the earlier jobs of those goals are left out. On a branch where each job carries the
+    goal of the one before, they would be all history.
     """
     known = {job.job_id: job for job in jobs}
     asked: set[str] = set()
@@ -63,22 +64,30 @@ async def jobs_around(projection: Jobs, *jobs: JobState, workspaces: Iterable[st
 async def with_workspaces(
     projection: Jobs, recent: Iterable[JobState], jobs: Iterable[JobState], workspaces: Iterable[str] = ()
 ) -> list[JobState]:
-    """Do what `jobs_around` does, with recent jobs that are loaded already."""
+    """Return `recent`, `jobs`, and all jobs in `workspaces` or in the workspaces of `jobs`.
+
+    The earlier and later attempts of each job are included. This is `jobs_around` for a caller that has
+    loaded the recent jobs already.
+    """
     family = await with_families(projection, (), [job_index.SUMMARY + job.job_id for job in jobs])
     names = {*workspaces, *(job.spec.workspace for job in family if job.spec)}
     return await with_families(projection, [*family, *recent], map(job_index.by_workspace, names))
 
 
 async def jobs_for_task(projection: Jobs, wanted: str) -> list[JobState]:
-    """Return what steering a task needs: `jobs_matching`, and the open jobs, which may be carrying it."""
+    """Return the jobs to search for a task that the user names by `wanted`, a name or the start of an id.
+
+    These are the matching jobs with all their attempts, and all open jobs, which may be carrying the task.
+    """
     jobs = (*await jobs_matching(projection, wanted), *await projection.recent(ended=0))
     return latest_first({job.job_id: job for job in jobs}.values())
 
 
 async def earlier_setup(jobs: Jobs, key: str, replaced: ProjectSettings | None) -> ProjectSetup | None:
-    """Return the latest settings that an agent has written for the project and owner with this key.
+    """Return the project settings that an agent wrote in the latest job with this `setup_key`, or None.
 
-    A user's settings are `replaced` only by those of an agent that has seen them.
+    `replaced` are settings of the user's that the agent's would replace. If given, the agent's settings are
+    returned only if that agent had seen them.
     """
     found = await jobs.load(await jobs.find([job_index.by_setup(key)], 1))
     if not (found and (spec := found[0].spec) and spec.setup and (setup := found[0].setup)):

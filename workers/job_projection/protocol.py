@@ -45,7 +45,7 @@ class Jobs(Protocol):
         ...
 
     async def find(self, prefixes: Sequence[str], limit: int | None = None) -> Sequence[str]:
-        """Return the ids of the jobs with such entries in `job_index`, in the order of the entries.
+        """Return the ids of the jobs whose entries in `job_index` have these prefixes, in the index's order.
 
         `limit` applies to each prefix in each partition.
         """
@@ -54,22 +54,29 @@ class Jobs(Protocol):
     async def group(
         self, owner: str, name: str, ends: Sequence[int] = (), tickets: Collection[str] = ()
     ) -> JobGroup | None:
-        """Return a group from the index, once that has reached these offsets of the partitions of `jobs`.
+        """Return an owner's group of jobs with its current members; None if it has none.
 
-        It has its working set, and the `tickets` with these keys even if they have left that.
+        The call first waits until the projection has reached `ends`, an offset for each partition of `jobs`.
+        Jobs that have left the group's working set are included if their ticket's key is in `tickets`.
         """
         ...
 
     async def group_without_jobs(self, owner: str, name: str) -> JobGroup:
-        """Return a group with only its record, which can outlive its jobs."""
+        """Return a group of jobs with only its own `GroupRecord`, and no members. It can outlive them."""
         ...
 
     async def open_jobs(self, owner: str, ends: Sequence[int] = ()) -> Sequence[str]:
-        """Return the ids of an owner's open jobs that await no admission. `ends` is as for `group`."""
+        """Return the ids of an owner's unfinished jobs, except those that are queued or wait in a group.
+
+        The call first waits until the projection has reached `ends`, an offset for each partition of `jobs`.
+        """
         ...
 
     async def queued_jobs(self, owner: str, ends: Sequence[int] = ()) -> Sequence[str]:
-        """Return the ids of an owner's queued jobs, the next to start first. `ends` is as for `group`."""
+        """Return the ids of an owner's queued jobs, the next to start first.
+
+        The call first waits until the projection has reached `ends`, an offset for each partition of `jobs`.
+        """
         ...
 
     async def queue_lengths(self) -> Mapping[str, int]:
@@ -77,7 +84,10 @@ class Jobs(Protocol):
         ...
 
     async def carrying_jobs(self) -> Sequence[JobState]:
-        """Return the open jobs that have begun to carry earlier goals, without reading the others' tasks."""
+        """Return the open jobs that have begun to move earlier goals onto a new commit, as a rebase does.
+
+        Of the other jobs, only the headers are read.
+        """
         ...
 
     async def account(self, first_job: str, ends: Sequence[int]) -> Ledger:
@@ -87,7 +97,10 @@ class Jobs(Protocol):
     async def pull_requests(
         self, workspaces: Iterable[str], ends: Sequence[int] = ()
     ) -> Mapping[str, PullRecord]:
-        """Return the records of pull requests by their workspaces. `ends` is as for `group`."""
+        """Return what is known about the pull request of each of these workspaces that has one.
+
+        The call first waits until the projection has reached `ends`, an offset for each partition of `jobs`.
+        """
         ...
 
     async def open_pull_requests(self) -> Mapping[str, PullRecord]:
@@ -107,11 +120,11 @@ class Jobs(Protocol):
         ...
 
     async def unpaid_rounds(self, job_id: str) -> Mapping[str, int]:
-        """Return the rounds that have to pause for lack of money, by the ids of their tasks."""
+        """Return the tasks that a job has paused for lack of money, as task id to the number of the round."""
         ...
 
     async def imported(self, job_id: str) -> Imported | None:
-        """Return the import that was reported to the job, or None if its repository was not read yet."""
+        """Return the result of reading a job's repository into its workspace; None until that is done."""
         ...
 
     async def messages(self, job_id: str, task_id: str) -> Sequence[UserMessage]:
@@ -119,10 +132,9 @@ class Jobs(Protocol):
         ...
 
     async def notes(self, job_id: str) -> StepNotes:
-        """Return what the steps of a job's plan have shared."""
+        """Return the notes that the steps of a job's plan have left for other steps."""
         ...
 
     async def ledger(self, job_id: str, after: int) -> Ledger:
-        """Return a job's spending as of this offset of `jobs` or later. Wait until the projection is
-        there."""
+        """Return a job's spending, once the projection has read the offset `after` of `jobs`."""
         ...

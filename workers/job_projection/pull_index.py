@@ -1,7 +1,7 @@
-"""The entries of pull requests in the index of jobs.
+"""The entries in Redis' index of jobs by which the jobs of a pull request are found.
 
-~p:WORKSPACE JOB        it has worked for the workspace's pull request; holds its `PullJob`
-~o:WORKSPACE JOB        it has not heard of the end of that pull request
+~p:WORKSPACE JOB        the job has worked for the workspace's pull request; holds its `PullJob`
+~o:WORKSPACE JOB        as far as the job knows, that pull request is still open
 """
 
 import msgspec

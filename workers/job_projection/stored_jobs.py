@@ -112,7 +112,7 @@ class StoredJobs(Jobs):
         return {group_index.group_of(entry): group_index.record_in(raw) for entry, raw in entries.items()}
 
     async def has_group_job(self, owner: str, name: str, besides: Set[str] = frozenset()) -> bool:
-        """Return whether a group has a job, also outside its working set."""
+        """Return whether a group has a job other than `besides`, even one outside its working set."""
         for prefix in (group_index.by_group(owner, name), group_index.by_ticket_owner(owner)):
             members = (await self._members([prefix])).values()
             if any(member.group.name == name and member.job_id not in besides for member in members):
@@ -152,7 +152,7 @@ class StoredJobs(Jobs):
         return account_ledger(await self.on_account(first_job))
 
     async def on_account(self, first_job: str) -> Sequence[JobState]:
-        """Return a job and all that share its ceiling."""
+        """Return a job and the later jobs, such as its retries, that share its spending ceiling."""
         return await self.load({first_job, *await self.find([job_index.by_account(first_job)])})
 
     @override

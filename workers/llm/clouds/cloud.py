@@ -95,4 +95,4 @@ def cloud_of(role: Role) -> Cloud | None:
         return decoding.from_json(role.options[OPTION], type=Cloud)
     except msgspec.DecodeError as error:
         remedy = "Leave it out, and set a variable such as CLAUDE_CODE_USE_BEDROCK=1"
-        raise BadInput(f"roles.{role.name}.options.{OPTION}", "it can't be set here", remedy) from error
+        raise BadInput(f"roles.{role.name}.options.{OPTION}", "a roles file can't set it", remedy) from error

@@ -94,7 +94,7 @@ def failure_of(provider: str, sdk: ModuleType, error: Exception, key: str) -> Ca
         return status_failure(provider, error.status_code, response.headers, error.body, key)
     if isinstance(error, sdk.APIConnectionError):
         return connection_failure(provider, error, is_timeout=isinstance(error, sdk.APITimeoutError))
-    cause = "the reply is not the JSON of its API. Check base_url"
+    cause = "the reply is not JSON in the API's format. Check base_url"
     return CallFailed(Failure.GARBLED, cause, server=provider)
 
 

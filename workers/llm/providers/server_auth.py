@@ -153,7 +153,9 @@ class ServerAuth(httpx2.Auth):
         if has_own_routes(cloud.platform):
             project = cloud.project or (grant.project if grant else "")
             if cloud.platform is Platform.VERTEX and not project:
-                raise BadInput("project", "the credentials name none", "Set ANTHROPIC_VERTEX_PROJECT_ID")
+                raise BadInput(
+                    "project", "Google's credentials name no project", "Set ANTHROPIC_VERTEX_PROJECT_ID"
+                )
             path, body = to_cloud(cloud, project, path.partition("?")[0], body)
         return httpx2.URL(base + path), body, region
 

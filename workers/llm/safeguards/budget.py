@@ -368,7 +368,7 @@ class Budgets:
         except (Unavailable, BusError) as error:
             if is_logged:  # any other hold expires without a cost
                 self.metrics.budget.labels("unsettled").inc()
-                logger.warning("a call counts at its estimate, since its cost can't be written: %s", error)
+                logger.warning("failed to record a model call's cost, so its estimate counts: %s", error)
 
     def cut_off(self, held: Held, tokens: int) -> OverBudget | CeilingReached:
         """Return the error for a reply that was cut off after `tokens`, because the budget paid for no more.
@@ -379,7 +379,7 @@ class Budgets:
         # With no more room than today, each day would pay for the same useless reply.
         if fits_another_day(scope, held.worst + held.worst):
             return ceiling_reached(scope, self.source.now())
-        reason = f"the rest paid for {tokens:,} tokens of a longer reply"
+        reason = f"the reply was cut off after {tokens:,} tokens, since no more could be paid for"
         return scope.over_budget(f"used up: {reason}")
 
     async def check_start(self, origin: Origin) -> None:

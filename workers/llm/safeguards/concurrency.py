@@ -133,7 +133,7 @@ class NoPlace(ModelUnavailable):
     """
 
     def __init__(self, name: str) -> None:
-        reason = "it is answering as many requests as it takes at a time (the option concurrent_requests)"
+        reason = "the limit on concurrent requests is reached (the role's option concurrent_requests)"
         super().__init__(name, reason, "Wait, or name another provider of the role", retry_within=LOOK_WITHIN)
 
 

@@ -150,7 +150,8 @@ class LineTooLong(ModelUnavailable):
     """
 
     def __init__(self, name: str, seconds: float) -> None:
-        super().__init__(name, f"its rate allows the next call in {seconds:.0f} s", "Wait, or raise the rate")
+        remedy = "Wait, or raise the role's requests_per_minute or tokens_per_minute"
+        super().__init__(name, f"its rate allows the next call in {seconds:.0f} s", remedy)
 
 
 class LimitedProvider(StatefulProvider[LineState]):

@@ -96,7 +96,7 @@ class RetryingProvider(ProviderWrapper):
             if (times := len(list(takewhile(failed.reason.__eq__, reversed(reasons))))) > 1:
                 failed.append(f", {times} times")
             if failed.failure is Failure.RATE_LIMITED and failed.retryable:
-                remedy = "Wait, or lower the role's rate"
+                remedy = "Wait, or lower the role's requests_per_minute or tokens_per_minute"
                 limited = ModelUnavailable(failed.server, failed.cause, remedy)
                 limited.retry_after = failed.retry_after
                 raise limited from failed

@@ -168,7 +168,7 @@ class FoldStates[S]:
             await self.marks.read_up_to(limits[self.marks.at][1], self._read_log)
         if self.marks.open_runs:
             raise Unavailable(
-                self._fold.name, "`convoy prune` is erasing old work", "They are read afterwards"
+                self._fold.name, "`convoy prune` is erasing old work", "Jobs continue when it has finished"
             )
 
     async def read(self, partition: Partition, fields: Sequence[str]) -> Sequence[bytes | None]:

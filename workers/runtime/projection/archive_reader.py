@@ -87,7 +87,9 @@ class ArchiveReader:
                 if state.is_whole:
                     self._cache[other, wanted[other]] = state.fields
             if not replayed[key].is_whole:
-                remedy = "See `convoy doctor` for its retention. `convoy rebuild` continues without them"
+                remedy = (
+                    "Check the topic's retention with `convoy doctor`. `convoy rebuild` skips lost records"
+                )
                 raise Unavailable("Kafka", f"{self._fold.topic} lacks records of {key!a}", remedy)
             return replayed[key].fields
 

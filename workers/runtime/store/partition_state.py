@@ -403,7 +403,9 @@ def _packed(prefixes: Sequence[str]) -> list[bytes]:
 
 def _offset_in(stored: bytes | None) -> int:
     if stored and not stored.isdigit():
-        raise Unavailable("version", "the states of this one are retired", stored.decode(errors="replace"))
+        raise Unavailable(
+            "version", "this version's states in Redis are retired", stored.decode(errors="replace")
+        )
     return int(stored or 0)
 
 

@@ -231,7 +231,7 @@ class Complaints:
             return kind(service, reason, "See the broker's log, and `convoy doctor`")
         remedy = "Check the address, the credentials and that the broker runs"
         if self._is_only_slow():
-            remedy = "Its machine may be too busy. Try again when that has less to do"
+            remedy = "This machine may be too busy. Try again when its load is lower"
         return Unavailable(service, self._reason or reason, remedy)
 
 

@@ -422,7 +422,7 @@ def test_the_rest_of_a_budget_pays_for_one_attempt_with_a_shorter_reply() -> Non
         with pytest.raises(Unavailable, match="another attempt"):
             await call(failing, 5_000)
         assert len(failing.asked) == 1
-        with pytest.raises(OverBudget, match="5,000 tokens of a longer reply"):
+        with pytest.raises(OverBudget, match="cut off after 5,000 tokens"):
             await call(Model([Reply("half", USAGE, Stop.TRUNCATED)]), 5_000)
         await call(Model(), LEAST_OUTPUT_TOKENS)
         with pytest.raises(OverBudget, match="too small"):

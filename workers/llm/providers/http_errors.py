@@ -94,7 +94,7 @@ def failure_of(provider: str, sdk: ModuleType, error: Exception, key: str) -> Ca
         return status_failure(provider, error.status_code, response.headers, error.body, key)
     if isinstance(error, sdk.APIConnectionError):
         return connection_failure(provider, error, is_timeout=isinstance(error, sdk.APITimeoutError))
-    cause = "the reply is not the JSON of its API. Check base_url"
+    cause = "the reply is not JSON in the API's format. Check base_url"
     return CallFailed(Failure.GARBLED, cause, server=provider)
 
 
@@ -208,9 +208,9 @@ def _pause_in(error: str) -> float | None:
 
 
 def requests_at_once(message: str) -> int | None:
-    """Return how many requests a server takes at a time, if it refused one more.
+    """Read from a server's error message how many concurrent requests the server allows.
 
-    0 if it names no number, and None if the error is another one.
+    Return 0 if the message is about concurrency but has no number, and None if it is about something else.
     """
     if match := _NUMBER_AT_ONCE.search(message):
         return int(match[1])

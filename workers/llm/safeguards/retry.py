@@ -47,7 +47,7 @@ def retrying(
     seconds: float,
     attempts: int = 0,
 ) -> AsyncRetrying:
-    """Return the retry loop of one call. Only transient failures are passed to `should_retry`.
+    """Return tenacity's retry loop for a model call. Only transient failures are passed to `should_retry`.
 
     The loop ends after `attempts` if that is set, and otherwise if its next pause would outlast `seconds`.
     """
@@ -80,7 +80,7 @@ class RetryingProvider(ProviderWrapper):
         """Call with retries. The deadline covers all attempts and the pauses between them.
 
         Raises:
-            ModelUnavailable: the model has no room for this fleet now: the task waits.
+            ModelUnavailable: a rate limit or the circuit breaker refuses calls now, so the task waits.
             CallFailed: the last attempt's failure, with how often it came in a row.
         """
         failures: list[CallFailed] = []
@@ -96,7 +96,7 @@ class RetryingProvider(ProviderWrapper):
             if (times := len(list(takewhile(failed.reason.__eq__, reversed(reasons))))) > 1:
                 failed.append(f", {times} times")
             if failed.failure is Failure.RATE_LIMITED and failed.retryable:
-                remedy = "Wait, or lower the role's rate"
+                remedy = "Wait, or lower the role's requests_per_minute or tokens_per_minute"
                 limited = ModelUnavailable(failed.server, failed.cause, remedy)
                 limited.retry_after = failed.retry_after
                 raise limited from failed

@@ -39,7 +39,7 @@ from codeconvoy.workers.consumers.git_worker.pull_request_remote import (
     open_remote,
 )
 from codeconvoy.workers.consumers.git_worker.workspace_access import WorkspaceAccess
-from codeconvoy.workers.forge.layout import laid_out, with_present_layout
+from codeconvoy.workers.forge.layout import laid_out
 from codeconvoy.workers.forge.markdown import has_sections, new_body, updated_body, user_text
 from codeconvoy.workers.forge.protocol import DRAFT_PREFIX, Forge, PullRequest
 from codeconvoy.workers.git.pruned import open_base
@@ -307,7 +307,7 @@ class _Update:
         if pull.state is PullRequestState.MERGED and pull.commit != self.link.commit:
             raise _missed_merge(pull)
         sections = report.sections()
-        body, kept = updated_body(with_present_layout(pull.body, sections), sections)
+        body, kept = updated_body(pull.body, sections)
         if not known.number and not has_sections(pull.body):  # a person has opened it
             body = f"{pull.body}\n\n{laid_out(sections)}".lstrip()
             kept = []

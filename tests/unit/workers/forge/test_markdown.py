@@ -8,7 +8,6 @@ from hypothesis import strategies as st
 from markdown_it import MarkdownIt
 
 from codeconvoy.schemas.ids import sha256
-from codeconvoy.workers.forge.layout import laid_out, with_present_layout
 from codeconvoy.workers.forge.markdown import block, inline, new_body, prose, updated_body
 from codeconvoy.workers.git.references import defuse
 
@@ -120,17 +119,6 @@ def test_paths_and_standards_stay_as_they_are():
 )
 def test_no_text_skips_ci(text):
     assert text not in defuse(f"Fix it\n\n{text}")
-
-
-def test_the_text_of_an_earlier_version_gets_the_present_layout_and_keeps_edits():
-    former = new_body({"goals": "one", "issues": "Closes #1", "check": "red"})
-    sections = {"description": "Why", "issues": "Closes #1", "goals": "two", "check": "green", "cost": "$1"}
-    body = with_present_layout(f"Mine\n\n{former}\n\nToo".replace("red", "flaky"), sections)
-    shown = re.sub("<!--.*?-->|<summary>.*", "", body).split()
-    assert shown == ["Mine", "Why", "Closes", "#1", "<details>", "two", "</details>", "flaky", "Too"]
-    assert with_present_layout(body, sections) == body
-    without_description = laid_out({"goals": "one"})
-    assert with_present_layout(without_description, sections) == without_description
 
 
 def test_ticks_are_no_edit_and_survive_revisions():

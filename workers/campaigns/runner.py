@@ -50,6 +50,7 @@ from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.source_code.charset import as_utf_8
 
 MAX_OUTPUT_BYTES = 256 * 1024**2
 """The size of a finder's output and reports together."""
@@ -237,7 +238,7 @@ def _census_of(finder: Finder, run: FinderRun, tree: SnapshotTree) -> Census:
         reason = f"it lists {count:,} problems, more than {MAX_PROBLEMS:,}"
         raise UnreadableFinder(reason, _NARROW)
     entry = tree.files.get(ACCEPTED_FILE)
-    content = tree.contents.read(entry.blob).decode("utf-8-sig", errors="replace") if entry else ""
+    content = as_utf_8(tree.contents.read(entry.blob)).decode() if entry else ""
     problems, accepted = split_accepted(listing.problems, content)
     return Census(replace(listing, problems=problems), accepted)
 

@@ -10,6 +10,7 @@ from typing import Any
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.parts.named_checks import SHARD_VARIABLE, SHARDS_VARIABLE
 from codeconvoy.schemas.text.file_limits import parse_document
+from codeconvoy.workers.source_code.charset import as_utf_8
 
 REPORT_FILE = ".convoy-junit.xml"
 """The name of a check's report. The file is never proposed, even if an agent runs the check itself."""
@@ -129,7 +130,7 @@ class ProjectFiles:
 
     def text(self, path: str) -> str:
         if self.has(path):
-            return self.read(path).decode("utf-8-sig", "replace")
+            return as_utf_8(self.read(path)).decode()
         return ""
 
     def table(self, path: str, *keys: str) -> Mapping[str, Any]:

@@ -274,3 +274,10 @@ def test_a_test_runner_that_would_watch_for_edits_runs_once(scripts, is_set):
         [workspace] = detect({"package.json": '{"workspaces": ["a"]}', "a/package.json": manifest, lock: ""})
         checks.append(workspace.check.removeprefix("(cd ./a && "))
     assert {check.startswith("CI=true ") for check in checks} == {is_set}
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_requirements_that_powershell_has_written_are_read(encoding):
+    files = {"requirements.txt": "pytest\r\npytest-django\r\n".encode(encoding), "manage.py": b""}
+    files["tests/test_a.py"] = b""
+    assert detect_kinds(ProjectFiles(files, files.__getitem__))[0].check == PIP_PYTEST

@@ -38,9 +38,11 @@ CMD ["--help"]
 
 FROM fleet AS agents
 USER 0:0
+# Debian's Node.js is several releases behind. This one needs libatomic1.
+COPY --from=node:26-slim /usr/local /usr/local
 COPY deploy/agents/package.json deploy/agents/package-lock.json /opt/agents/
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends curl nodejs npm procps ripgrep \
+    && apt-get install -y --no-install-recommends curl libatomic1 procps ripgrep \
     && npm ci --no-audit --no-fund --cache /tmp/npm-cache --prefix /opt/agents \
     && rm -rf /var/lib/apt/lists/* /tmp/npm-cache
 ENV PATH=$PATH:/opt/agents/node_modules/.bin

@@ -19,9 +19,14 @@ _NUMBER = r"[0-9]{1,4}(?:\.[0-9]{1,4}){0,2}"
 _PIN = re.compile(rf"(?m)^\s*(?:v|[A-Za-z]+[-@])?({_NUMBER})")
 _CLAUSE = re.compile(rf"(>=|<=|==|!=|~=|[<>^~=]|) *v?({_NUMBER})")
 _MAX_RANGE_CHARS = 100
-_USUAL = {"python": "3.13", "nodejs": "22"}
-"""The versions for projects that allow several. Libraries often lack builds for the very newest."""
+_USUAL = {"python": "3.15", "nodejs": "26"}
+"""The versions for projects that allow several."""
 _LONG_TERM_JAVAS = (17, 21, 25)
+_JAVA_TARGET = (
+    r"(?:<(?:(?:maven\.compiler\.)?(?:release|source|target)|java\.version)>"
+    r"|JavaVersion\.VERSION_|(?:source|target)Compatibility[ =\"']+)"
+    r"(?:1[._])?([0-9]{1,2})"  # Java 8 is also written 1.8
+)
 _PNPM_BY_LOCK = {"5": "7", "6": "8", "9": "10"}
 
 
@@ -166,14 +171,21 @@ def _java(files: ProjectFiles, folder: _Folder) -> Iterator[ToolPackage]:
     if pin := _PIN.search(toolchain or folder.find_pin("java", ".java-version")):
         major = pin[1].removeprefix("1.").partition(".")[0]  # each vendor numbers its builds differently
     else:
-        tags = r"<(?:(?:maven\.compiler\.)?(?:release|source|target)|java\.version)>"
-        target = int(folder.search(rf"(?:{tags}|JavaVersion\.VERSION_)([0-9]{{2}})", "pom.xml", *gradle) or 0)
-        major = str(next((java for java in _LONG_TERM_JAVAS if java >= target), target))
+        major = str(_choose_java(folder, "pom.xml", *gradle))
     yield pin_package("openjdk", "javac", major)
     if files.has("pom.xml"):
         yield _choose("maven", "mvn", folder.find_pin("maven"), "3")
     if files.has(*gradle) and not files.has("gradlew"):
         yield pin_package("gradle", "gradle", folder.find_pin("gradle"))
+
+
+def _choose_java(folder: _Folder, *manifests: str) -> int:
+    """Return the oldest long-term Java that compiles for the project's target, or else the newest."""
+    if target := int(folder.search(_JAVA_TARGET, *manifests) or 0):
+        return next((java for java in _LONG_TERM_JAVAS if java >= target), target)
+    # Gradle before 9.1 does not start on Java 25.
+    has_old_gradle = folder.search(r"gradle-([1-8]|9\.0)[.-]", "gradle/wrapper/gradle-wrapper.properties")
+    return min(_LONG_TERM_JAVAS) if has_old_gradle else max(_LONG_TERM_JAVAS)
 
 
 def _others(files: ProjectFiles, folder: _Folder) -> Iterator[ToolPackage]:

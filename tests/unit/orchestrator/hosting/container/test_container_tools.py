@@ -16,18 +16,19 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.ecosystems.missing_tools import MissingTool
 from codeconvoy.workers.ecosystems.tool_packages import ToolPackage, pin_package
 
+WRAPPER = "gradle/wrapper/gradle-wrapper.properties"
 PROJECTS = {
     "": {"package.json": "{", "convoy.toml": "["},
-    "python>=3.12,=3.13 uv": {"pyproject.toml": '[project]\nrequires-python = ">=3.12"'},
+    "python>=3.12,=3.15 uv": {"pyproject.toml": '[project]\nrequires-python = ">=3.12"'},
     "python=3.12.4 uv": {"requirements.txt": "", ".python-version": "# ours\n3.12.4\n"},
-    "python>=3.9,=3,=3.13 uv poetry": {"pyproject.toml": '[tool.poetry.dependencies]\npython = "^3.9"'},
-    "python>=3.11,=3,=3.13 uv>=0.9.2,=0.9": {
+    "python>=3.9,=3,=3.15 uv poetry": {"pyproject.toml": '[tool.poetry.dependencies]\npython = "^3.9"'},
+    "python>=3.11,=3,=3.15 uv>=0.9.2,=0.9": {
         "pyproject.toml": '[project]\nrequires-python = "~=3.11"\n[tool.uv]\nrequired-version = "~=0.9.2"'
     },
-    "python>=3,=3,=3.13 uv": {"pyproject.toml": '[project]\nrequires-python = "~=3"'},
+    "python>=3,=3,=3.15 uv": {"pyproject.toml": '[project]\nrequires-python = "~=3"'},
     "nodejs=22 pnpm=10.18.0": {"package.json": '{"packageManager": "pnpm@10.18.0+sha1.a"}', ".nvmrc": "v22"},
-    "nodejs>=20,<23,=22 yarn=1": {
-        "package.json": '{"engines": {"node": "18.x || >=20 <23"}}',
+    "nodejs>=20,<27,=26 yarn=1": {
+        "package.json": '{"engines": {"node": "18.x || >=20 <27"}}',
         "yarn.lock": "",
     },
     "nodejs=20.1.0 pnpm=8": {
@@ -42,7 +43,11 @@ PROJECTS = {
     "rust=1.85": {"Cargo.toml": "", "rust-toolchain.toml": '[toolchain]\nchannel = "1.85"'},
     "openjdk=21 maven=3": {"pom.xml": "<maven.compiler.release>21</maven.compiler.release>"},
     "openjdk=11": {"build.gradle": "", "gradlew": "", "mise.toml": '[tools]\njava = "temurin-11.0.2"'},
-    "openjdk=17 maven=3": {"pom.xml": ""},
+    "openjdk=25 maven=3": {"pom.xml": ""},
+    "openjdk=17 maven=3": {"pom.xml": "<source>1.8</source>"},
+    "openjdk=17 gradle": {"build.gradle": "sourceCompatibility = '11'"},
+    "openjdk=17": {"build.gradle": "", "gradlew": "", WRAPPER: "distributionUrl=gradle-9.0.0-bin.zip"},
+    "openjdk=25": {"build.gradle": "", "gradlew": "", WRAPPER: "distributionUrl=gradle-9.1.0-bin.zip"},
     "openjdk=21 gradle": {"build.gradle": "targetCompatibility = JavaVersion.VERSION_18"},
     "openjdk=26 maven=3": {"pom.xml": "<target>26</target>"},
     "cmake ninja": {"CMakeLists.txt": ""},

@@ -114,7 +114,7 @@ services:
       - login:/run/codeconvoy
 
   kafka:
-    image: apache/kafka:4.1.0
+    image: apache/kafka:4.4.0
     depends_on: &has-login
       login:
         condition: service_completed_successfully

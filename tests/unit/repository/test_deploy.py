@@ -131,6 +131,13 @@ def test_the_images_end_with_a_numeric_user_and_find_their_files() -> None:
     assert {ROOT / name for name in re.findall(r"(?m)(?<= )deploy/(?!Dockerfile)\S+", text)} <= sent
 
 
+def test_compose_has_the_kafka_of_a_local_fleet() -> None:
+    (version,) = re.findall(
+        r"kafka-tools</artifactId>\s*<version>([\d.]+)", (DEPLOY / "kafka/pom.xml").read_text()
+    )
+    assert compose()["services"]["kafka"]["image"] == f"apache/kafka:{version}"
+
+
 def test_the_addresses_are_those_of_the_services() -> None:
     services = compose()["services"]
     for service in processes().values():

@@ -15,7 +15,6 @@ import uuid
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from types import MappingProxyType
 
 import redis
 from confluent_kafka import KafkaException, Producer
@@ -186,8 +185,8 @@ class LocalKafka:
         self,
         jars: Path,
         data: Path,
-        properties: Mapping[str, str] = MappingProxyType({}),
-        client: Mapping[str, str] = MappingProxyType({}),
+        properties: Mapping[str, str] = frozendict(),
+        client: Mapping[str, str] = frozendict(),
         format_options: Sequence[str] = (),
         java: Java | None = None,
     ) -> None:

@@ -14,7 +14,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from signal import SIGCONT, SIGKILL, SIGSTOP
-from types import MappingProxyType
 
 import psutil
 
@@ -321,7 +320,7 @@ def own_redis(directory: Path) -> Iterator[LocalRedis]:
 
 
 @contextmanager
-def own_kafka(directory: Path, properties: Mapping[str, str] = MappingProxyType({})) -> Iterator[LocalKafka]:
+def own_kafka(directory: Path, properties: Mapping[str, str] = frozendict()) -> Iterator[LocalKafka]:
     """Start a Kafka that may be killed. `properties` are more of the broker's."""
     kafka = LocalKafka(kafka_jars(jar_cache()), directory / "kafka", {**BROKER, **properties})
     kafka.start()

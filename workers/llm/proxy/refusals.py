@@ -8,7 +8,6 @@ import json
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass
-from types import MappingProxyType
 
 from codeconvoy.schemas.errors import AgentError, Paused, Unavailable
 from codeconvoy.workers.llm.provider import CallFailed, Failure
@@ -76,7 +75,7 @@ def _wait(seconds: float | None) -> Mapping[str, str]:
 
 
 def _refusal(
-    api: str, status: int, kind: str, reason: str, headers: Mapping[str, str] = MappingProxyType({})
+    api: str, status: int, kind: str, reason: str, headers: Mapping[str, str] = frozendict()
 ) -> ErrorAnswer:
     error = {"type": kind, "message": reason}
     body: Mapping[str, object] = {"error": {**error, "code": kind, "param": None}}

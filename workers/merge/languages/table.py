@@ -3,7 +3,6 @@
 from collections.abc import Callable, Mapping, Sequence
 from enum import Enum, auto
 from importlib import import_module
-from types import MappingProxyType
 from typing import NamedTuple
 
 from tree_sitter import Language, Node, Parser
@@ -46,11 +45,11 @@ class Syntax(NamedTuple):
     """Replaces common code that the grammar misreads, with something of the same length."""
 
     # For the structural merge:
-    lists: Mapping[str, ItemKind] = MappingProxyType({})
+    lists: Mapping[str, ItemKind] = frozendict()
     """Nodes with any number of members, and the kind of those members that `members` does not list."""
-    comma_lists: Mapping[str, ItemKind] = MappingProxyType({})
+    comma_lists: Mapping[str, ItemKind] = frozendict()
     """Like `lists`, for nodes with commas between their members."""
-    members: Mapping[str, ItemKind] = MappingProxyType({})
+    members: Mapping[str, ItemKind] = frozendict()
     blocks: frozenset[str] = frozenset()
     """Lists without brackets. The parser leaves their first and last comments outside."""
     wrappers: frozenset[str] = frozenset()
@@ -59,7 +58,7 @@ class Syntax(NamedTuple):
     """Members that belong to the next member."""
     assignments: frozenset[str] = frozenset()
     functions: frozenset[str] = frozenset()
-    heads: Mapping[str, str] = MappingProxyType({})
+    heads: Mapping[str, str] = frozendict()
     """Lists whose members follow this field or token, instead of a bracket."""
     prefixes: frozenset[str] = frozenset()
     """Code that forms one member with the next node, such as the `desc` of a Rake task."""
@@ -70,7 +69,7 @@ class Syntax(NamedTuple):
     overloads: frozenset[str] = frozenset()
     """Definitions that may share a name. `rules` decide whether they clash."""
     annotations: frozenset[str] = frozenset({"decorator", "annotation", "marker_annotation"})
-    targets: Mapping[str, Callable[[Node], str]] = MappingProxyType({})
+    targets: Mapping[str, Callable[[Node], str]] = frozendict()
     """Finds the name of each node that has it in none of the usual fields."""
     refine: Callable[[Node], str] = lambda node: node.type
     """Gives a member a type of our own if the grammar's is too general: `require "a"` is just a call."""
@@ -78,13 +77,13 @@ class Syntax(NamedTuple):
     """Whether a node belongs to the member before it: some grammars have no node for `size = 1`."""
 
     # For the static checks:
-    rules: Mapping[str, Rule] = MappingProxyType({})
+    rules: Mapping[str, Rule] = frozendict()
     """Nodes that define names."""
     scopes: frozenset[str] = frozenset()
     """Nodes that open a scope of names."""
     dividers: frozenset[str] = frozenset()
     """Nodes after which a new scope begins, such as `namespace A;`."""
-    holders: Mapping[str, Callable[[Node], str]] = MappingProxyType({})
+    holders: Mapping[str, Callable[[Node], str]] = frozendict()
     """Nodes that qualify their members' names, such as classes."""
     leaves: frozenset[str] = frozenset()
     """Nodes whose children are not visited."""

@@ -3,7 +3,6 @@
 import json
 import tomllib
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from types import MappingProxyType
 
 lazy import yaml
 
@@ -103,6 +102,6 @@ def _yaml(content: bytes) -> Sequence[object]:
     return documents
 
 
-_PARSERS: Mapping[str, Callable[[bytes], Sequence[object]]] = MappingProxyType(
+_PARSERS: Mapping[str, Callable[[bytes], Sequence[object]]] = frozendict(
     {"json": _json, "toml": _toml, "yaml": _yaml}
 )

@@ -12,7 +12,6 @@ import time
 import tomllib
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import PurePosixPath
-from types import MappingProxyType
 lazy import io
 lazy import tokenize
 
@@ -184,6 +183,6 @@ def _parse_yaml(content: bytes) -> None:
         raise ValueError(str(error)) from error
 
 
-_PARSERS: Mapping[str, Callable[[bytes], object]] = MappingProxyType(
+_PARSERS: Mapping[str, Callable[[bytes], object]] = frozendict(
     {"python": python_tree, "json": json.loads, "toml": _parse_toml, "yaml": _parse_yaml}
 )

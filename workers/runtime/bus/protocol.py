@@ -7,12 +7,11 @@ others.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from types import MappingProxyType
 from typing import Protocol, Self
 
 import msgspec
 
-_NO_HEADERS: Mapping[str, bytes] = MappingProxyType({})
+_NO_HEADERS: Mapping[str, bytes] = frozendict()
 
 
 class TopicPartition(msgspec.Struct, frozen=True, order=True, gc=False):

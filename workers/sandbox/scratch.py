@@ -4,13 +4,14 @@ The process that made a directory holds a lock on it. A directory without one wa
 process that was killed, and `remove_left_over` removes it.
 """
 
-import fcntl
 import os
 import secrets
 import tempfile
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
+
+lazy from filelock import lock_descriptor
 
 from codeconvoy.workers.run_program import ProgramTimeout, run_program
 
@@ -29,7 +30,7 @@ class ScratchDirectory:
                 self._lock = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
             except FileNotFoundError:
                 continue
-            fcntl.flock(self._lock, fcntl.LOCK_EX)
+            lock_descriptor(self._lock)
             if self.path.exists():
                 return
             os.close(self._lock)
@@ -82,10 +83,7 @@ def remove_left_over(parents: Iterable[Path]) -> None:
         except OSError:  # somebody else's, or no directory
             continue
         try:
-            if os.fstat(lock).st_uid == os.geteuid():
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            if os.fstat(lock).st_uid == os.geteuid() and lock_descriptor(lock, blocking=False):
                 remove_tree(path)
-        except BlockingIOError:  # its process lives
-            continue
         finally:
             os.close(lock)

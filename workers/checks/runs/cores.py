@@ -10,7 +10,6 @@ leaves none locked.
 """
 
 import asyncio
-import fcntl
 import logging
 import math
 import os
@@ -24,6 +23,7 @@ from contextvars import ContextVar
 from pathlib import Path
 
 import psutil
+lazy from filelock import lock_descriptor
 
 from codeconvoy.workers.checks.runs.shards import Cost, RunnerRoom, count_places
 
@@ -174,10 +174,9 @@ class Cores:
             self._directory.mkdir(parents=True, exist_ok=True)
             with ExitStack() as opened:
                 file = opened.enter_context((self._directory / name).open("a"))
-                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                if not lock_descriptor(file.fileno(), blocking=False):
+                    return False
                 held.enter_context(opened.pop_all())
-        except BlockingIOError:
-            return False
         except OSError as error:  # a check that is slowed down is better than none
             logger.warning("running a check without a reserved core: %s", error)
         return True

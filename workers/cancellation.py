@@ -2,7 +2,7 @@
 
 import asyncio
 import threading
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Iterable
 from contextvars import ContextVar
 from typing import Any
 
@@ -29,3 +29,19 @@ async def run_to_end(work: Coroutine[Any, Any, None], seconds: float) -> None:
         if not running.cancel():
             running.exception()  # nobody else will ask for it
         raise
+
+
+async def run_together[T](coroutines: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
+    """Run coroutines concurrently, and return their results in order.
+
+    If one fails, the others are cancelled and awaited; `asyncio.gather` would leave them running. The first
+    error is raised without an `ExceptionGroup`, so that a caller's `except` clause matches it.
+    """
+    try:
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(coroutine) for coroutine in coroutines]
+    except BaseExceptionGroup as errors:
+        first = errors.exceptions[0]
+    else:
+        return [task.result() for task in tasks]
+    raise first  # inside the `except` clause, the group would replace the error's own context

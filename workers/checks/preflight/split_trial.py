@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Mapping
 
 from codeconvoy.schemas.errors import AgentError, NoSandbox, ServiceFailed
+from codeconvoy.workers.cancellation import run_together
 from codeconvoy.workers.checks.runs.causes import shorten
 from codeconvoy.workers.checks.runs.cores import count_cores
 from codeconvoy.workers.checks.runs.junit import JunitReport
@@ -106,4 +107,4 @@ async def _run_shards(
 ) -> dict[Shard, CommandOutcome]:
     shards = [Shard(number, TRIED_SHARDS) for number in range(1, TRIED_SHARDS + 1)]
     runs = (commands.run_piece(command, tree, seconds, part, shard) for shard in shards)
-    return dict(zip(shards, await asyncio.gather(*runs), strict=True))
+    return dict(zip(shards, await run_together(runs), strict=True))

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 
 from codeconvoy.schemas.errors import Fenced, PartitionLost, Unavailable, Undecodable
+from codeconvoy.workers.cancellation import run_together
 from codeconvoy.workers.runtime.bus.protocol import (
     Committed,
     Consumer,
@@ -165,8 +166,8 @@ class FoldEngine[S]:
             for record in some:
                 if not self._marks.hidden.covers(record):
                     wanted[number].setdefault(record.key, []).append(record)
-        await asyncio.gather(
-            *(self._states.load(self._partitions[number], keys) for number, keys in wanted.items())
+        await run_together(
+            self._states.load(self._partitions[number], keys) for number, keys in wanted.items()
         )
         batches = {number: self._fold_partition(self._partitions[number], mine[number]) for number in mine}
         return {

@@ -2,13 +2,14 @@
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from functools import cached_property, partial
 from typing import Any
 
 from cachetools import LRUCache
 
 from codeconvoy.schemas.errors import BusError, ReadDenied, Unavailable
+from codeconvoy.workers.cancellation import run_together
 from codeconvoy.workers.runtime.bus.protocol import Bus
 from codeconvoy.workers.runtime.bus.ranges import read_range
 from codeconvoy.workers.runtime.engine.archive import (
@@ -29,9 +30,9 @@ MAX_REPLAYED = 32
 """States of one partition that share a pass over the log, and so are in memory together."""
 
 
-async def read_each[T](read: Callable[[str], Awaitable[T]], keys: Sequence[str]) -> list[T]:
+async def read_each[T](read: Callable[[str], Coroutine[Any, Any, T]], keys: Sequence[str]) -> list[T]:
     """Read many states, so that they share requests to Redis and passes over the log."""
-    return [value for some in batches(keys, AT_ONCE) for value in await asyncio.gather(*map(read, some))]
+    return [value for some in batches(keys, AT_ONCE) for value in await run_together(map(read, some))]
 
 
 class ArchiveReader:

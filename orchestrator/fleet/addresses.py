@@ -15,7 +15,7 @@ from codeconvoy.orchestrator.fleet.file_locks import is_locked, lock
 from codeconvoy.orchestrator.fleet.settings import Settings
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.text import decoding
-from codeconvoy.workers.operating_system import container_remedy
+from codeconvoy.workers.machine.operating_system import container_remedy
 
 FLEET_FILE = "fleet.json"
 _ANNOUNCED_LOCK = "fleet.json.lock"

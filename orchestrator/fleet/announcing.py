@@ -11,7 +11,6 @@ from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.orchestrator.fleet.presence import KEEP_SECONDS, Presence, digest_shares, presence_key
 from codeconvoy.schemas.queues import split_queue
 from codeconvoy.schemas.roles import Role
-from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.coding.programs.program import model_of
 from codeconvoy.workers.coding.programs.subscriptions import uses_subscription, vendor_servers
 from codeconvoy.workers.llm.clouds.cloud import TITLES, cloud_of
@@ -19,6 +18,7 @@ from codeconvoy.workers.llm.prices import MODEL_PROVIDERS, budget_price
 from codeconvoy.workers.llm.provider import host_of
 from codeconvoy.workers.llm.providers.servers import NO_KEY, url_of
 from codeconvoy.workers.runtime.store.worker_slots import WorkerSlots
+from codeconvoy.workers.waiting.backoff import sleep_unless
 
 ANNOUNCE_SECONDS = 10.0
 

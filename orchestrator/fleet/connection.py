@@ -24,12 +24,12 @@ from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.topics import Topics
+from codeconvoy.workers.credentials.redact import Redactor, url_secrets
 from codeconvoy.workers.forge.user_directory import working_in
 from codeconvoy.workers.git.moved_project import following_moves
 from codeconvoy.workers.git.transport.user_context import USER_DIRECTORY
 from codeconvoy.workers.llm.prompt_retention import Keep
 from codeconvoy.workers.llm.provider import Credentials
-from codeconvoy.workers.redact import Redactor, url_secrets
 from codeconvoy.workers.roles.pools import pool_queues
 from codeconvoy.workers.roles.registry import load_roles
 from codeconvoy.workers.runtime.bus.protocol import Bus

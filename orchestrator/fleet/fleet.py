@@ -25,12 +25,12 @@ from codeconvoy.workers.consumers.projector import (
     ResultIndex,
     WorkspaceProjector,
 )
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 from codeconvoy.workers.llm.prompt_retention import KEEP, Keep
 from codeconvoy.workers.llm.prompt_store import RedisPrompts
 from codeconvoy.workers.llm.provider import Credentials
-from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.runtime.bus.protocol import Bus, Producer, Reader, TopicPartition
 from codeconvoy.workers.runtime.bus.records import FactRecords

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import override
 
-from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.credentials.redact import Redact
 
 COMPONENT: ContextVar[str] = ContextVar("component", default="convoy")
 """The component of the fleet that the present task or thread works for: several may share a process."""

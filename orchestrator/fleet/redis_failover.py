@@ -15,7 +15,7 @@ from redis.asyncio.connection import AbstractConnection
 from redis.commands.core import AsyncScript
 from redis.exceptions import NoScriptError, ReadOnlyError, ResponseError
 
-from codeconvoy.workers.backoff import pause_after
+from codeconvoy.workers.waiting.backoff import pause_after
 
 FAILOVER_SECONDS = 10.0
 """How long the address may still lead to the old primary before a command fails."""

@@ -28,7 +28,7 @@ from codeconvoy.workers.git.linked_worktrees import common_directory, main_workt
 from codeconvoy.workers.git.remote.allowed import AllowedPlaces, check_repository_pattern
 from codeconvoy.workers.git.writing.identity_settings import IdentitySettings
 from codeconvoy.workers.llm.prompt_retention import KEEP_MEGABYTES, KEEP_SECONDS
-from codeconvoy.workers.operating_system import is_in_container
+from codeconvoy.workers.machine.operating_system import is_in_container
 from codeconvoy.workers.roles.bounds import MAX_QUEUED_JOBS, JobBounds
 from codeconvoy.workers.roles.pools import PoolMap, parse_rule
 from codeconvoy.workers.roles.worker_settings import SandboxSettings, WorkerSettings

@@ -15,6 +15,7 @@ from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.errors import OverBudget
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.roles import Role, RoleKind
+from codeconvoy.workers.credentials.redact import Redactor
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.prompt_retention import KEEP
 from codeconvoy.workers.llm.prompt_store import RedisPrompts
@@ -23,7 +24,6 @@ from codeconvoy.workers.llm.providers.servers import access_of
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.llm.safeguards.chain import Chain
-from codeconvoy.workers.redact import Redactor
 from tests.support.agents.coding_agents import (
     Ended,
     bridge,

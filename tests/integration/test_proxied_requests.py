@@ -12,9 +12,9 @@ import pytest
 
 from codeconvoy.schemas.errors import OverBudget
 from codeconvoy.schemas.job_spec import Budget
+from codeconvoy.workers.credentials.redact import MARK
 from codeconvoy.workers.llm.provider import CallFailed, Failure
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
-from codeconvoy.workers.redact import MARK
 from tests.contract.pool_engines import until_true
 from tests.support.models.llm_server import CUT, STALL, ModelServer, status
 from tests.support.models.llm_shapes import Said, encoded, events, whole

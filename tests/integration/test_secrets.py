@@ -22,7 +22,7 @@ import pytest
 from codeconvoy.orchestrator.fleet import fleet as parts
 from codeconvoy.orchestrator.views.history.conversations import ModelCall, read_calls
 from codeconvoy.schemas.job_facts import RoundAnswered
-from codeconvoy.workers.redact import MARK
+from codeconvoy.workers.credentials.redact import MARK
 from tests.support.models.llm_server import Asked, Fault, ModelServer, status
 from tests.support.models.llm_shapes import Said
 from tests.support.processes.fleets import CORE, ProcessFleet, unique_prefix, until

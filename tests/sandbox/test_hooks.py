@@ -16,7 +16,7 @@ from codeconvoy.workers.checks.hooks.runner import HookRunner
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.relocation import Relocation, relocatable
+from codeconvoy.workers.machine.relocation import Relocation, relocatable
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.preparing import Project
 

@@ -10,7 +10,6 @@ import pytest
 
 from codeconvoy.schemas.errors import ServiceFailed, Unavailable
 from codeconvoy.schemas.parts.services import ServiceSpec
-from codeconvoy.workers.backoff import pause_after
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox
 from codeconvoy.workers.sandbox import sandbox as sandbox_module
 from codeconvoy.workers.sandbox.command_log import CommandLog
@@ -22,6 +21,7 @@ from codeconvoy.workers.sandbox.services.ready_made import MAX_SERVICES
 from codeconvoy.workers.sandbox.services.running import SandboxServices
 from codeconvoy.workers.sandbox.toolchains.shared_files import SharedFile
 from codeconvoy.workers.sandbox.toolchains.toolchains import Toolchains
+from codeconvoy.workers.waiting.backoff import pause_after
 from tests.support.waits import WAIT_SECONDS
 from tests.support.worlds.sandboxed import run_sandboxed
 

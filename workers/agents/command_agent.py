@@ -37,9 +37,9 @@ from codeconvoy.workers.agents.model.agent import read_answer
 from codeconvoy.workers.agents.model.edit_format import Mismatch
 from codeconvoy.workers.agents.model.region_format import Filling, merged, merged_charset
 from codeconvoy.workers.agents.validators import Validator, objections, standard, writable
+from codeconvoy.workers.machine.relocation import WHOLE_TASK, suspect_worker
+from codeconvoy.workers.machine.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.merge.lines.regions import PartialMerge
-from codeconvoy.workers.relocation import WHOLE_TASK, suspect_worker
-from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.source_code.charset import UTF_8, Unwritable, charset_of
 from codeconvoy.workers.source_code.text import rewritten

@@ -44,8 +44,8 @@ from codeconvoy.workers.checks.runs.cores import WAIT_SHARE
 from codeconvoy.workers.checks.runs.outcome import Prerequisite
 from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
+from codeconvoy.workers.machine.relocation import note_success, suspect_worker
 from codeconvoy.workers.merge.languages.lock_files import is_lock_file
-from codeconvoy.workers.relocation import note_success, suspect_worker
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox

@@ -4,7 +4,7 @@ import os
 from collections.abc import Iterable
 
 from codeconvoy.schemas.events import Mode
-from codeconvoy.workers.redact import HOLDS_TOKEN, MARK, OUT_OF_GIT, find_tokens, spellings
+from codeconvoy.workers.credentials.redact import HOLDS_TOKEN, MARK, OUT_OF_GIT, find_tokens, spellings
 from codeconvoy.workers.sandbox.toolchains.shared_files import SharedFile, place_files
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 

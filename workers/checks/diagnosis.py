@@ -15,7 +15,7 @@ from codeconvoy.workers.ecosystems.failures import (
     Fault,
     find_symptom,
 )
-from codeconvoy.workers.operating_system import is_in_container
+from codeconvoy.workers.machine.operating_system import is_in_container
 
 _BY_STATUS = {126: EXECUTABLE_REMEDY, 127: PROGRAM_REMEDY}
 _ADDING_FILES = "CONVOY_CONTAINER_PACKAGES" if is_in_container() else "the worker's CONVOY_SANDBOX_PATHS"

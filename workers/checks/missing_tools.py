@@ -1,7 +1,7 @@
 """Moves a task before its change is blamed for a tool that only this worker may lack."""
 
 from codeconvoy.workers.failure_owner import FailureOwner, owner_of_command
-from codeconvoy.workers.relocation import SelfTest, current_relocation, suspect_worker
+from codeconvoy.workers.machine.relocation import SelfTest, current_relocation, suspect_worker
 
 
 def suspect_tools(step: str, reason: str, self_test: SelfTest | None = None, *, is_unstarted: bool) -> None:

@@ -35,9 +35,9 @@ from codeconvoy.workers.checks.runs.shards import (
 )
 from codeconvoy.workers.checks.spread import CheckCommand, NoOutcome, SentCommand, Spread
 from codeconvoy.workers.checks.time_limits import overdue_after
-from codeconvoy.workers.running_time import loop_time
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.waiting.running_time import loop_time
 
 LOOK_SECONDS = 0.25
 """The interval at which a waiting piece looks for a place."""

@@ -11,9 +11,9 @@ from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.shards import Cost, RunnerRoom, Shard
 from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.checks.time_limits import wait_for_pieces
-from codeconvoy.workers.running_time import loop_time
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.waiting.running_time import loop_time
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from codeconvoy.schemas.text.excerpts import without_colours
-from codeconvoy.workers.operating_system import advise_installing
+from codeconvoy.workers.machine.operating_system import advise_installing
 
 
 class Fault(Enum):

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from codeconvoy.schemas.text.excerpts import without_colours
 from codeconvoy.workers.ecosystems.catalog import gather
-from codeconvoy.workers.operating_system import advise_installing
+from codeconvoy.workers.machine.operating_system import advise_installing
 
 _PATTERNS = gather(lambda ecosystem: ecosystem.missing_tools)
 _NOT_FOUND = re.compile(

@@ -27,9 +27,9 @@ from codeconvoy.schemas.errors import (
 )
 from codeconvoy.schemas.text import decoding
 from codeconvoy.schemas.text.excerpts import MAX_QUOTE_CHARS
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR
 from codeconvoy.workers.forge.hosts import ForgeHost, ForgeKind
 from codeconvoy.workers.forge.protocol import CheckOutput
-from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 SERVICE = "git forge"
 MAX_WAIT_SECONDS = 130.0

@@ -8,6 +8,7 @@ import httpx2
 from gidgethub.abc import CACHE_TYPE
 
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.credentials.tls_context import client_context
 from codeconvoy.workers.forge.api import ForgeApi
 from codeconvoy.workers.forge.gitea import GiteaForge
 from codeconvoy.workers.forge.github import GitHubForge
@@ -15,7 +16,6 @@ from codeconvoy.workers.forge.gitlab import GitLabForge
 from codeconvoy.workers.forge.hosts import ForgeHost, ForgeKind, HostName, find_host
 from codeconvoy.workers.forge.protocol import Forge, RepositoryName
 from codeconvoy.workers.git.remote.remotes import without_login
-from codeconvoy.workers.tls_context import client_context
 
 _TIMEOUT = httpx2.Timeout(60.0, connect=10.0)
 _FORGES: Mapping[ForgeKind, Callable[[ForgeApi, RepositoryName], Forge]] = {

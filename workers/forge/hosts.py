@@ -15,13 +15,13 @@ from typing import Self
 from urllib.parse import urlsplit
 
 from codeconvoy.schemas.errors import BadInput, NoAccess, Unavailable
+from codeconvoy.workers.credentials.token_command import CACHE_SECONDS, RenewedToken, command_token
 from codeconvoy.workers.forge.protocol import RepositoryName
 from codeconvoy.workers.git.remote.access import Transport
 from codeconvoy.workers.git.remote.remotes import without_login
 from codeconvoy.workers.git.remote.transfer import GitServer
 from codeconvoy.workers.git.transport.routes import GitLogin
-from codeconvoy.workers.run_program import run_program
-from codeconvoy.workers.token_command import CACHE_SECONDS, RenewedToken, command_token
+from codeconvoy.workers.machine.run_program import run_program
 
 GITHUB = "https://github.com"
 GITLAB = "https://gitlab.com"

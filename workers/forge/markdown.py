@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 from markdown_it import MarkdownIt
 
 from codeconvoy.schemas.ids import sha256
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR
 from codeconvoy.workers.forge.checkboxes import carry_ticks, ticks_of, with_ticks
 from codeconvoy.workers.git.references import defuse, defuse_code, defuse_quick_actions
 from codeconvoy.workers.git.trailers import one_line
-from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 _OUTDATED = (
     "> **The next part may be outdated:** it was edited by hand, so later changes have not updated it."

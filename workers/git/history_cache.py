@@ -19,9 +19,9 @@ from tempfile import TemporaryDirectory
 import pygit2
 
 from codeconvoy.schemas.errors import BadInput, NotStarted
-from codeconvoy.workers.disk_space import raise_if_full
 from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.transport.command import GitFailed, git
+from codeconvoy.workers.machine.disk_space import raise_if_full
 
 MAX_BYTES = 10 * 1024**3
 """Size of all copies above which the least recently used ones are removed."""

@@ -13,10 +13,10 @@ from pygit2.enums import FileMode
 
 from codeconvoy.schemas.errors import BadInput, GitUnavailable, Unavailable
 from codeconvoy.schemas.workspace.state import Base
-from codeconvoy.workers.disk_space import raise_if_full
 from codeconvoy.workers.git.history_cache import find_history, keep_history, shallow_commits
 from codeconvoy.workers.git.linked_worktrees import common_directory, existing_worktree
 from codeconvoy.workers.git.source import Local, Source, borrow_objects, open_source
+from codeconvoy.workers.machine.disk_space import raise_if_full
 
 logger = logging.getLogger(__name__)
 

@@ -30,6 +30,7 @@ from codeconvoy.schemas.errors import (
     Unavailable,
     Unreachable,
 )
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR
 from codeconvoy.workers.git.history_cache import is_partial
 from codeconvoy.workers.git.linked_worktrees import common_directory, present_worktree
 from codeconvoy.workers.git.transport.command import DEADLINE_SECONDS, GitFailed, RefListing, git, init_bare
@@ -37,7 +38,6 @@ from codeconvoy.workers.git.transport.host_reply import HostReply
 from codeconvoy.workers.git.transport.listings import forget_listings, share_listing, shared_listing
 from codeconvoy.workers.git.transport.remote_refs import MIRRORED, remote_refs
 from codeconvoy.workers.git.transport.user_context import find_route
-from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 MAX_CHARS = 4_096
 """Limit on the length of a repository's path or URL."""

@@ -17,9 +17,9 @@ from redis.asyncio import Redis
 
 from codeconvoy.schemas.events import Usage
 from codeconvoy.schemas.text import decoding
+from codeconvoy.workers.credentials.redact import Redact
 from codeconvoy.workers.llm.prompt_retention import Keep
 from codeconvoy.workers.llm.provider import Call, Message, Origin
-from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 MAX_TEXT_BYTES = 2 * 2**20

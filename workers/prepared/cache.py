@@ -14,7 +14,7 @@ from pathlib import Path
 import msgspec
 
 from codeconvoy.schemas.text import decoding
-from codeconvoy.workers.cache_use import FolderUse
+from codeconvoy.workers.machine.cache_use import FolderUse
 from codeconvoy.workers.prepared.prepared import Manifest, Prepared
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory, remove_tree
 

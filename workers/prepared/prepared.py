@@ -19,8 +19,8 @@ import msgspec
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.ecosystems.catalog import gather
+from codeconvoy.workers.machine.run_program import run_program
 from codeconvoy.workers.prepared.fresh_clone import FreshClone
-from codeconvoy.workers.run_program import run_program
 from codeconvoy.workers.sandbox.directory import Directory, set_owner
 from codeconvoy.workers.sandbox.launcher.places import CHECKOUT, HOME
 from codeconvoy.workers.sandbox.limits import Limits

@@ -14,7 +14,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role, RoleKind
 from codeconvoy.schemas.text import decoding
 from codeconvoy.workers.agents.codemod.agents import DEFAULT_TARGET
-from codeconvoy.workers.run_ruff import CHECK_INPUT, run_ruff
+from codeconvoy.workers.machine.run_ruff import CHECK_INPUT, run_ruff
 
 REFUSED = 2
 """Ruff's exit status for arguments that it does not take."""

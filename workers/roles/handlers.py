@@ -38,6 +38,7 @@ from codeconvoy.workers.consumers.runner.pieces.sending import PieceSender
 from codeconvoy.workers.consumers.runner.pieces.taking import PieceTaker
 from codeconvoy.workers.consumers.runner.retests import Retests
 from codeconvoy.workers.consumers.runner.sandbox_tasks import SandboxTasks
+from codeconvoy.workers.credentials.redact import Redact
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.llm.prompt_store import RedisPrompts
@@ -46,7 +47,6 @@ from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.llm.safeguards.recorded_replies import TTL_SECONDS
-from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.roles.factory import agent_access, coding_agent, make_agent, map_tokens
 from codeconvoy.workers.roles.sandboxes import FindPolicy, policy_of, preparations_of
 from codeconvoy.workers.roles.worker_settings import WorkerSettings

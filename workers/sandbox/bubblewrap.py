@@ -6,7 +6,7 @@ from pathlib import Path
 
 from codeconvoy.schemas.parts.named_checks import SHARD_VARIABLE, SHARDS_VARIABLE
 from codeconvoy.workers.ecosystems.catalog import gather
-from codeconvoy.workers.operating_system import LIBRARY_INSIDE, MYSQL_SOCKET_INSIDE
+from codeconvoy.workers.machine.operating_system import LIBRARY_INSIDE, MYSQL_SOCKET_INSIDE
 from codeconvoy.workers.sandbox.etc_files import USUAL_LINKS
 from codeconvoy.workers.sandbox.host_view import HostView
 from codeconvoy.workers.sandbox.launcher import places

@@ -18,8 +18,8 @@ lazy import trustme
 lazy from cryptography import x509
 lazy from cryptography.hazmat.primitives.serialization import PrivateFormat, pkcs12
 
+from codeconvoy.workers.credentials.tls_context import client_context
 from codeconvoy.workers.sandbox.toolchains.web_access import WebAccess
-from codeconvoy.workers.tls_context import client_context
 
 JAVA_PASSWORD = "changeit"
 """The password of Java's trust store. Java requires one, although the store holds nothing secret."""

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin
-from codeconvoy.workers.own_connections import is_own_connection
+from codeconvoy.workers.machine.own_connections import is_own_connection
 from codeconvoy.workers.sandbox.certificates import JAVA_PASSWORD, Certificates, certificates_for
 from codeconvoy.workers.sandbox.downloads import (
     RELAY_FILES,

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from codeconvoy.schemas.errors import NotStarted
 from codeconvoy.schemas.text.excerpts import last_words
-from codeconvoy.workers.run_program import ProgramTimeout, run_program
+from codeconvoy.workers.machine.run_program import ProgramTimeout, run_program
 from codeconvoy.workers.sandbox.launcher.child import counts_processes_by_namespace
 from codeconvoy.workers.sandbox.launcher.places import NOBODY, SOCKETS, write_setting
 

@@ -26,7 +26,7 @@ from typing import Any
 from codeconvoy.schemas.errors import NoSandbox, NotStarted, Unavailable, Unlimited
 from codeconvoy.schemas.text.excerpts import last_words
 from codeconvoy.schemas.text.exit_status import describe_status
-from codeconvoy.workers.operating_system import LIBRARY_INSIDE, is_in_container, require_linux
+from codeconvoy.workers.machine.operating_system import LIBRARY_INSIDE, is_in_container, require_linux
 from codeconvoy.workers.sandbox import cgroups, seccomp
 from codeconvoy.workers.sandbox.bubblewrap import (
     CHECKOUT_PATH,

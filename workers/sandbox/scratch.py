@@ -13,7 +13,7 @@ from pathlib import Path
 
 lazy from filelock import lock_descriptor
 
-from codeconvoy.workers.run_program import ProgramTimeout, run_program
+from codeconvoy.workers.machine.run_program import ProgramTimeout, run_program
 
 _PREFIX = "codeconvoy-scratch"
 _REMOVE_SECONDS = 30.0

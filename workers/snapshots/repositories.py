@@ -13,7 +13,6 @@ import pygit2
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.text.paths import is_normal
-from codeconvoy.workers.cache_use import CHECKOUTS_FOLDER, FolderUse
 from codeconvoy.workers.git.base_branches import HEADS, BaseBranches, find_base_branches
 from codeconvoy.workers.git.contents import read_blob
 from codeconvoy.workers.git.history_cache import find_history, is_partial, keep_history
@@ -22,6 +21,7 @@ from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.remote.transfer import missing_objects
 from codeconvoy.workers.git.source import Local, Source, fetch_commits, ref_name
 from codeconvoy.workers.git.trees import MAX_TREE_FILES, Files, changed_files, files_of
+from codeconvoy.workers.machine.cache_use import CHECKOUTS_FOLDER, FolderUse
 from codeconvoy.workers.sandbox.content_file import ContentFile
 from codeconvoy.workers.sandbox.scratch import ScratchDirectory, remove_left_over
 from codeconvoy.workers.snapshots.file_table import FileTable, is_submodule

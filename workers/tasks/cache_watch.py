@@ -6,7 +6,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from codeconvoy.schemas.errors import CacheEmptied
-from codeconvoy.workers.cache_use import CHECKOUTS_FOLDER, count_losses
+from codeconvoy.workers.machine.cache_use import CHECKOUTS_FOLDER, count_losses
 
 _FOLDERS = (CHECKOUTS_FOLDER, "git", "history", "prepared")
 """A removal may begin with any of them, and reach the others much later."""

@@ -19,7 +19,7 @@ from codeconvoy.schemas.errors import Refused, Unavailable
 from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.proposals import CommandRun, StoredResult, Void
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.credentials.redact import Redact
 from codeconvoy.workers.runtime.projection.protocol import Records
 from codeconvoy.workers.sandbox.command_log import MAX_LOG_BYTES, CommandLog
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter

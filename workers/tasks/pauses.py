@@ -10,8 +10,8 @@ from codeconvoy.schemas.errors import DiskFull, Paused
 from codeconvoy.schemas.job.state import GIT_ROLE, SERVICE_ROLES
 from codeconvoy.schemas.job_facts import WorkPaused
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.disk_space import NO_ROOM, find_full_disk, is_reserve_used_up
-from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.credentials.redact import Redact
+from codeconvoy.workers.machine.disk_space import NO_ROOM, find_full_disk, is_reserve_used_up
 from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
 from codeconvoy.workers.tasks.redact_results import MAX_CHARS

@@ -26,7 +26,6 @@ from codeconvoy.schemas.parts.paid_turns import TurnCause
 from codeconvoy.schemas.parts.pull_records import Retest
 from codeconvoy.schemas.proposals import ProposalPayload, ProposalRecord, Proposed, StoredResult, Void
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Producer
 from codeconvoy.workers.runtime.bus.records import FactRecords
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
@@ -34,6 +33,7 @@ from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
 from codeconvoy.workers.runtime.projection.draft_parts import split_draft
 from codeconvoy.workers.runtime.projection.protocol import Workspaces
 from codeconvoy.workers.runtime.projection.workspace_layout import round_field
+from codeconvoy.workers.waiting.backoff import poll
 
 _PAUSES = (0.1, 1.0)
 

@@ -6,7 +6,7 @@ from codeconvoy.schemas.parts.problems import Problem
 from codeconvoy.schemas.parts.votes import MAX_BALLOT_CHARS
 from codeconvoy.schemas.proposals import ProposalPayload, Proposed, Unmerged, Void
 from codeconvoy.schemas.results import MAX_ANSWER_CHARS, Asked, Checked, Found, Planned, Result, Worked
-from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.credentials.redact import Redact
 
 MAX_CHARS = 10_000
 """The length at which a text is cut."""

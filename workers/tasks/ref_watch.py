@@ -17,8 +17,8 @@ from codeconvoy.schemas.job.life_cycle.following import follow_id
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.git.source import Remote, locate, read_tip
 from codeconvoy.workers.result.identity import read_followed
-from codeconvoy.workers.running_time import loop_time
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter
+from codeconvoy.workers.waiting.running_time import loop_time
 
 LOOK_SECONDS = 5.0
 """The interval at which a local branch is read while agents work."""

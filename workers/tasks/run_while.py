@@ -11,8 +11,8 @@ from typing import Any
 from tenacity import AsyncRetrying, retry_if_exception_type, retry_if_not_exception_type, wait_exponential
 
 from codeconvoy.schemas.errors import AgentError, CacheEmptied, Unavailable
-from codeconvoy.workers.backoff import sleep_unless, until_tick
-from codeconvoy.workers.cancellation import CANCELLED
+from codeconvoy.workers.waiting.backoff import sleep_unless, until_tick
+from codeconvoy.workers.waiting.cancellation import CANCELLED
 
 LOOK_SECONDS = 1.0
 """The interval between two calls of `is_wanted`, unless the hint is set sooner."""

@@ -57,10 +57,9 @@ from codeconvoy.schemas.proposals import (
 )
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.workers.agents.size_limits import excess_of, patch_hint
-from codeconvoy.workers.cancellation import run_to_end
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.failure_owner import FailureOwner, owners_of
-from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
-from codeconvoy.workers.relocation import (
+from codeconvoy.workers.machine.relocation import (
     WHOLE_TASK,
     current_relocation,
     note_success,
@@ -79,6 +78,7 @@ from codeconvoy.workers.tasks.queue_reports import QueueReports
 from codeconvoy.workers.tasks.redact_results import MAX_CHARS, clean_text, redact_payload
 from codeconvoy.workers.tasks.ref_watch import RefWatch
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_while
+from codeconvoy.workers.waiting.cancellation import run_to_end
 
 VISIBLE_SECONDS = 10.0
 """How long a task waits until the one before it on the same file is decided."""

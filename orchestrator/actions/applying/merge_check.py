@@ -20,7 +20,7 @@ from codeconvoy.schemas.options.table import CHECK_SETTINGS
 from codeconvoy.schemas.results import Effect
 from codeconvoy.workers.checks.runs.trust import Trust
 from codeconvoy.workers.git.picks import scratch_commit
-from codeconvoy.workers.operating_system import require_linux
+from codeconvoy.workers.machine.operating_system import require_linux
 from codeconvoy.workers.project_settings.defaults import FILE_NAME
 from codeconvoy.workers.project_settings.files import SettingsFiles, file_in
 from codeconvoy.workers.result.merge_checks import (

@@ -40,11 +40,11 @@ from codeconvoy.workers.coding.programs.personal.copies import PersonalCopies
 from codeconvoy.workers.coding.programs.personal.lost_guards import skips_guards
 from codeconvoy.workers.coding.programs.restrictions.in_worktree import worktree_options
 from codeconvoy.workers.coding.rounds.stacked_drafts import unstack_draft
+from codeconvoy.workers.credentials.redact import find_tokens
 from codeconvoy.workers.git.pruned import open_base
 from codeconvoy.workers.git.source import FETCH, Local, locate
 from codeconvoy.workers.git.trees import changed_files
-from codeconvoy.workers.operating_system import is_in_container
-from codeconvoy.workers.redact import find_tokens
+from codeconvoy.workers.machine.operating_system import is_in_container
 from codeconvoy.workers.result.identity import read_followed
 from codeconvoy.workers.runtime.projection.task_records import latest_draft
 from codeconvoy.workers.snapshots.snapshots import Snapshots

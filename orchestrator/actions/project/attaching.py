@@ -25,7 +25,7 @@ from codeconvoy.schemas.parts.attachments import (
 )
 from codeconvoy.schemas.text.excerpts import first_names
 from codeconvoy.workers.git.remote.partial_clones import open_with_files
-from codeconvoy.workers.operating_system import advise_on_missing_file
+from codeconvoy.workers.machine.operating_system import advise_on_missing_file
 from codeconvoy.workers.sandbox.toolchains.programs import SYSTEM
 
 _OPTION = "--attach"

@@ -12,8 +12,8 @@ from codeconvoy.schemas.parts.reports import Section
 from codeconvoy.schemas.pull_request.ci_verdict import request_for
 from codeconvoy.schemas.roles import Role
 from codeconvoy.schemas.text.excerpts import last_lines
+from codeconvoy.workers.credentials.redact import Redact
 from codeconvoy.workers.forge.protocol import Forge, ForgeCheck
-from codeconvoy.workers.redact import Redact
 
 MAX_OUTPUT_CHARS = 24_000
 """All failed checks of one fix share these, so that one message holds them."""

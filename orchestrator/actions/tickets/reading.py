@@ -18,8 +18,8 @@ from codeconvoy.schemas.group.record import GroupTarget
 from codeconvoy.schemas.pull_request.holds import describe_label_hold
 from codeconvoy.schemas.text.comment_commands import Verb
 from codeconvoy.schemas.ticket.seen import IssueCommand, Labelling, SeenIssue
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR
 from codeconvoy.workers.forge.protocol import Forge, ForgeComment, ForgeIssue
-from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 
 async def observe_issue(forge: Forge, issue: ForgeIssue, label: str, users: TrustedUsers) -> SeenIssue:

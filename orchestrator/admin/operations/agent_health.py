@@ -13,12 +13,12 @@ from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.programs.subscriptions import check_subscription
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
 from codeconvoy.workers.coding.turns.trial_turn import TRIAL_SECONDS, TrialTurn
+from codeconvoy.workers.credentials.redact import Redactor
 from codeconvoy.workers.llm.provider import CallFailed, Credentials
-from codeconvoy.workers.redact import Redactor
+from codeconvoy.workers.machine.run_program import run_program
 from codeconvoy.workers.roles.factory import agent_access, coding_agent
 from codeconvoy.workers.roles.sandboxes import policy_of
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
-from codeconvoy.workers.run_program import run_program
 
 VERSION_SECONDS = 20.0
 _WHAT = "agent turn"

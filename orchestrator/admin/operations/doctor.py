@@ -40,11 +40,11 @@ from codeconvoy.schemas.queues import split_queue
 from codeconvoy.schemas.roles import CODING_AGENT, Role
 from codeconvoy.workers.coding.programs.subscriptions import MissingAccount, uses_subscription
 from codeconvoy.workers.coding.programs.user_setup import UserSetup
-from codeconvoy.workers.operating_system import container_remedy
+from codeconvoy.workers.machine.operating_system import container_remedy
+from codeconvoy.workers.machine.run_program import run_program
+from codeconvoy.workers.machine.run_ruff import run_ruff
 from codeconvoy.workers.roles.factory import check_role
 from codeconvoy.workers.roles.toolchains import toolchains_of
-from codeconvoy.workers.run_program import run_program
-from codeconvoy.workers.run_ruff import run_ruff
 from codeconvoy.workers.sandbox.bubblewrap import system_files
 from codeconvoy.workers.sandbox.host_view import interpreter_directories
 from codeconvoy.workers.sandbox.sandbox import bubblewrap

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.text.exit_status import describe_status
-from codeconvoy.workers.run_program import ProgramResult, run_program
+from codeconvoy.workers.machine.run_program import ProgramResult, run_program
 
 ENGINE_SECONDS = 300.0
 """The time limit of an engine's command. Without layered storage, a start copies the whole image."""

@@ -15,7 +15,7 @@ from tempfile import TemporaryDirectory
 from codeconvoy.orchestrator.hosting.container.downloads import NETWORK_REMEDY, find_download_settings
 from codeconvoy.orchestrator.hosting.container.engine import ContainerEngine
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.run_program import run_program
+from codeconvoy.workers.machine.run_program import run_program
 
 NAME = "codeconvoy-local"
 BUILD_SECONDS = 3_600

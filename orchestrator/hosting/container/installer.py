@@ -19,7 +19,7 @@ from codeconvoy.orchestrator.hosting.container.java_trust import write_trust_sto
 from codeconvoy.schemas.text.decoding import from_json
 from codeconvoy.workers.ecosystems.tool_packages import ToolPackage, strip_version
 from codeconvoy.workers.ecosystems.tool_settings import read_existing
-from codeconvoy.workers.run_program import run_program
+from codeconvoy.workers.machine.run_program import run_program
 
 TOOLS = "/opt/tools"
 INSTALL_SECONDS = 3_600

@@ -42,8 +42,8 @@ from codeconvoy.workers.coding.programs.personal.copies import OF_HOST
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.git.transport.command import read_config
 from codeconvoy.workers.git.writing.identity import choose_identity
+from codeconvoy.workers.machine.run_program import run_program
 from codeconvoy.workers.presets.presets import of_all_presets
-from codeconvoy.workers.run_program import run_program
 
 PORTS = 16
 """Boards and previews that can run at once. Ports can only be published when a container starts."""

@@ -9,7 +9,7 @@ from pathlib import Path
 from codeconvoy.orchestrator.fleet.addresses import has_fleet
 from codeconvoy.orchestrator.fleet.settings import Settings, find_outer_root
 from codeconvoy.orchestrator.hosting.container.choice import find_choice_file, name_container
-from codeconvoy.workers.operating_system import container_remedy, needs_container
+from codeconvoy.workers.machine.operating_system import container_remedy, needs_container
 
 
 def reaches_container(settings: Settings) -> bool:

@@ -22,7 +22,7 @@ import psutil
 from confluent_kafka import Producer
 
 from codeconvoy.orchestrator.hosting.processes.stop_signals import call_at_end_of_input
-from codeconvoy.workers.own_connections import is_own_connection
+from codeconvoy.workers.machine.own_connections import is_own_connection
 from codeconvoy.workers.sandbox.streams import join
 
 _READY_SECONDS = 10.0

@@ -17,9 +17,9 @@ from rich.progress import BarColumn, DownloadColumn, Progress, TimeRemainingColu
 
 from codeconvoy.orchestrator.hosting.local.pinned_jars import SHOWS_DOWNLOADS, Jar, read_intact
 from codeconvoy.schemas.errors import BadInput, Unavailable
+from codeconvoy.workers.credentials.tls_context import client_context
 from codeconvoy.workers.ecosystems.jvm import parse_maven_files, server_login
 from codeconvoy.workers.ecosystems.tool_settings import ToolSettings
-from codeconvoy.workers.tls_context import client_context
 
 ATTEMPTS = 3
 _TIMEOUT = httpx2.Timeout(30.0, connect=10.0)

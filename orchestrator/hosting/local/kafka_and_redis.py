@@ -36,7 +36,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.text.excerpts import last_words
 from codeconvoy.workers.llm.prompt_store import is_prompt_key
 from codeconvoy.workers.llm.proxy.conversation import is_count_key
-from codeconvoy.workers.run_program import ProgramTimeout, run_program
+from codeconvoy.workers.machine.run_program import ProgramTimeout, run_program
 
 logger = logging.getLogger(__name__)
 

@@ -28,9 +28,9 @@ from codeconvoy.orchestrator.hosting.local.data_directory import COPY, UNFINISHE
 from codeconvoy.orchestrator.hosting.local.fingerprints import fleet_identity
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.runtime.projection.stored_fields import PAUSES
 from codeconvoy.workers.runtime.store.partition_state import RedisStore
+from codeconvoy.workers.waiting.backoff import poll
 lazy from codeconvoy.orchestrator.hosting.processes.upgrade import STORES
 
 CATCH_UP_SECONDS = 3.0

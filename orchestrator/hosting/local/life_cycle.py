@@ -63,8 +63,8 @@ from codeconvoy.orchestrator.hosting.processes.stop_signals import handling_sign
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.text import decoding
-from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.consumers.job_projector import JOBS
+from codeconvoy.workers.waiting.backoff import sleep_unless
 
 _POLL_SECONDS = 0.05
 _IDLE_POLL_SECONDS = 0.5

@@ -18,7 +18,7 @@ from codeconvoy.orchestrator.fleet.file_locks import is_locked
 from codeconvoy.orchestrator.fleet.settings import Settings, load_settings
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.text import decoding
-from codeconvoy.workers.disk_space import find_full_disk
+from codeconvoy.workers.machine.disk_space import find_full_disk
 
 OUTAGES_FILE = "outages.json"
 """Holds the cause of the outage of each supervised service; an empty one while the service runs."""

@@ -41,8 +41,8 @@ from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, REA
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.job.state import SERVICE_ROLES
 from codeconvoy.schemas.text import decoding
-from codeconvoy.workers.disk_space import find_full_disk
-from codeconvoy.workers.operating_system import require_linux
+from codeconvoy.workers.machine.disk_space import find_full_disk
+from codeconvoy.workers.machine.operating_system import require_linux
 lazy from codeconvoy.orchestrator.hosting.local.jars import has_jars
 lazy from codeconvoy.orchestrator.hosting.local.local_fleet import service_paths
 lazy from codeconvoy.orchestrator.hosting.local.service_choice import fetch_local_kafka

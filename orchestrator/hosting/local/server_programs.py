@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from importlib import util
 from pathlib import Path
 
-from codeconvoy.workers.run_program import run_program
+from codeconvoy.workers.machine.run_program import run_program
 
 JAVA_AT_LEAST = 17
 JAVA_SECONDS = 240.0

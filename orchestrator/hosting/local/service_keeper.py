@@ -14,8 +14,8 @@ from typing import Protocol, runtime_checkable
 
 from codeconvoy.orchestrator.hosting.local.outages import OutageNotes, recording_outages
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.backoff import Pauses, pause_after
-from codeconvoy.workers.disk_space import find_full_disk
+from codeconvoy.workers.machine.disk_space import find_full_disk
+from codeconvoy.workers.waiting.backoff import Pauses, pause_after
 
 
 @runtime_checkable

@@ -20,7 +20,7 @@ from codeconvoy.orchestrator.hosting.local.daemons import describe_exit
 from codeconvoy.orchestrator.hosting.local.ports import ReservedPort
 from codeconvoy.orchestrator.hosting.local.spares import Spare
 from codeconvoy.orchestrator.hosting.processes.probe import Probe, probe
-from codeconvoy.workers.backoff import pause_after, sleep_unless
+from codeconvoy.workers.waiting.backoff import pause_after, sleep_unless
 
 PROBE_EVERY_SECONDS = 1.0
 PROBE_QUIET_EVERY_SECONDS = 5.0

@@ -43,7 +43,6 @@ from codeconvoy.schemas.errors import BadInput, BusError, Unavailable
 from codeconvoy.schemas.job.state import GIT_ROLE, MERGE_ROLE, RUNNER_ROLE, SERVICE_ROLES
 from codeconvoy.schemas.queues import split_queue
 from codeconvoy.schemas.roles import Role
-from codeconvoy.workers.backoff import pause_after, sleep_unless
 from codeconvoy.workers.coding.programs.subscriptions import check_subscription
 from codeconvoy.workers.consumers.detector.conflict_detector import Detector
 from codeconvoy.workers.consumers.detector.gate_metrics import GateMetrics
@@ -51,13 +50,13 @@ from codeconvoy.workers.consumers.projector import (
     WORKSPACES,
     ChangePublisher,
 )
-from codeconvoy.workers.disk_space import find_full_disk
+from codeconvoy.workers.credentials.redact import Redact
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.safeguards.budget_log import JobBudgetLog
 from codeconvoy.workers.llm.safeguards.chain import Chain
-from codeconvoy.workers.program_digest import digest_folders
-from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.machine.disk_space import find_full_disk
+from codeconvoy.workers.machine.program_digest import digest_folders
 from codeconvoy.workers.roles.pools import pooled_roles
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.runtime.engine.context import EngineContext
@@ -71,6 +70,7 @@ from codeconvoy.workers.runtime.engine.loans import RedisLoans
 from codeconvoy.workers.runtime.engine.metrics import EngineMetrics, Families
 from codeconvoy.workers.runtime.engine.pool_engine import PoolEngine
 from codeconvoy.workers.runtime.projection.change_feed import ChangeWaiters
+from codeconvoy.workers.waiting.backoff import pause_after, sleep_unless
 lazy from codeconvoy.orchestrator.upkeep.groups.admissions import Admissions
 lazy from codeconvoy.orchestrator.upkeep.pull_requests.fleet_work import FleetPullWork
 lazy from codeconvoy.orchestrator.upkeep.pull_requests.poller import PullPoller

@@ -14,8 +14,8 @@ from codeconvoy.orchestrator.fleet.garbage_collector import collect_rarely
 from codeconvoy.orchestrator.fleet.logs import COMPONENT
 from codeconvoy.orchestrator.hosting.processes.components import Component, Engine
 from codeconvoy.schemas.errors import ConvoyError
-from codeconvoy.workers.backoff import pause_after, sleep_unless
-from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.credentials.redact import Redact
+from codeconvoy.workers.waiting.backoff import pause_after, sleep_unless
 
 RESTART_SECONDS = (0.5, 30.0)
 """First and longest pause before a component is restarted."""

@@ -18,7 +18,7 @@ from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, Gauge, Inf
 
 from codeconvoy.orchestrator.fleet.build import build_name
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.own_connections import is_own_connection
+from codeconvoy.workers.machine.own_connections import is_own_connection
 from codeconvoy.workers.runtime.engine.health import Health
 
 REQUEST_SECONDS = 5.0

@@ -25,13 +25,13 @@ from codeconvoy.orchestrator.fleet.fleet_version import (
 from codeconvoy.orchestrator.service.orchestrator import NAME as ORCHESTRATOR
 from codeconvoy.orchestrator.service.submissions import Submissions
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.consumers.detector.answers import DETECTOR
 from codeconvoy.workers.consumers.job_projector import JOBS
 from codeconvoy.workers.consumers.projector import RESULTS, WORKSPACES
 from codeconvoy.workers.runtime.engine.health import Health
 from codeconvoy.workers.runtime.projection.change_feed import count_listeners
 from codeconvoy.workers.runtime.store.partition_state import load_live_marks
+from codeconvoy.workers.waiting.backoff import sleep_unless
 
 POLL_SECONDS = 1.0
 PUBLISH_SECONDS = 10.0

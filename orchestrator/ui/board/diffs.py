@@ -20,7 +20,7 @@ from codeconvoy.orchestrator.ui.board.highlighting import (
 )
 from codeconvoy.orchestrator.ui.board.visit import Paged
 from codeconvoy.schemas.parts.attachments import PICTURE_SUFFIXES
-from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.credentials.redact import Redact
 
 MAX_FILE_LINES = 400
 """A file whose diff has more lines is folded."""

@@ -5,7 +5,7 @@ import re
 from codeconvoy.orchestrator.fleet.wording import duration
 from codeconvoy.orchestrator.views.results.undone import DROP_LABELS
 from codeconvoy.schemas.text.excerpts import without_colours
-from codeconvoy.workers.redact import MARK, Redact
+from codeconvoy.workers.credentials.redact import MARK, Redact
 
 MAX_LINE_CHARS = 2_000
 # Control characters, and those that reverse the text after them: code would read other than it runs.

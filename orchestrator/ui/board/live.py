@@ -21,7 +21,7 @@ from codeconvoy.orchestrator.ui.board.rendering import Renderer, digest_of
 from codeconvoy.orchestrator.ui.board.visit import QUIET_SECONDS, PageView
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 from codeconvoy.schemas.job_spec import JobSpec
-from codeconvoy.workers.backoff import sleep_unless
+from codeconvoy.workers.waiting.backoff import sleep_unless
 
 POLL_SECONDS = 0.25
 """The time between two looks at the offsets of the projections."""

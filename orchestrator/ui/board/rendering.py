@@ -39,7 +39,7 @@ from codeconvoy.schemas.parts.findings import describe_findings
 from codeconvoy.schemas.parts.reasons import last_cause, short_form
 from codeconvoy.schemas.parts.reports import as_prose
 from codeconvoy.schemas.text.titles import title_of
-from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.credentials.redact import Redact
 
 MAX_RENDERED_CHARS = 20_000
 """The longest text that is rendered as Markdown. A longer one is shown as it is."""

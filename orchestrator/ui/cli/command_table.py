@@ -11,7 +11,7 @@ from typing import Any
 import typer
 
 from codeconvoy.orchestrator.ui.cli.short_help import short_help_with
-from codeconvoy.workers.operating_system import require_linux
+from codeconvoy.workers.machine.operating_system import require_linux
 
 
 class HelpSection(StrEnum):

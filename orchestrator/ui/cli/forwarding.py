@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from codeconvoy.orchestrator.fleet.garbage_collector import loading_modules
 from codeconvoy.orchestrator.ui.cli.command_table import COMMANDS, HelpSection
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.operating_system import needs_container
+from codeconvoy.workers.machine.operating_system import needs_container
 lazy from codeconvoy.orchestrator.hosting.container.launcher import run_in_container
 lazy from codeconvoy.orchestrator.ui.cli.common import print_note
 

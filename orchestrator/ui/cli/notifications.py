@@ -35,8 +35,8 @@ from codeconvoy.schemas.group.record import target_of
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_updates import RequestKind
 from codeconvoy.schemas.text.exit_status import describe_status
-from codeconvoy.workers.backoff import sleep_unless
-from codeconvoy.workers.run_program import ProgramTimeout, run_program_async
+from codeconvoy.workers.machine.run_program import ProgramTimeout, run_program_async
+from codeconvoy.workers.waiting.backoff import sleep_unless
 lazy from codeconvoy.orchestrator.client.pull_watch import PullPatience, read_ci
 
 VARIABLE = "CONVOY_NOTIFY"

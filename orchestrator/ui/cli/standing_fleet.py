@@ -37,8 +37,8 @@ from codeconvoy.orchestrator.ui.cli.common import print_note, stdout
 from codeconvoy.orchestrator.ui.cli.notifications import follow_all
 from codeconvoy.orchestrator.ui.cli.own_fleet import open_job_lines
 from codeconvoy.schemas.errors import BadInput, Unavailable
-from codeconvoy.workers.backoff import sleep_unless
-from codeconvoy.workers.disk_space import ignoring_full_disk
+from codeconvoy.workers.machine.disk_space import ignoring_full_disk
+from codeconvoy.workers.waiting.backoff import sleep_unless
 
 _POLL_SECONDS = 0.2
 _LIST_SECONDS = 5.0

@@ -65,8 +65,8 @@ from codeconvoy.schemas.errors import ConvoyError, Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job.state_parts.campaign_progress import Pilot
 from codeconvoy.schemas.job_facts import JobStatus
-from codeconvoy.workers.backoff import until_tick
-from codeconvoy.workers.disk_space import ignoring_full_disk
+from codeconvoy.workers.machine.disk_space import ignoring_full_disk
+from codeconvoy.workers.waiting.backoff import until_tick
 lazy from codeconvoy.orchestrator.ui.cli.live.branch import follow_branch, until_left
 lazy from codeconvoy.orchestrator.ui.cli.live.terminal import live_view
 lazy from codeconvoy.orchestrator.ui.cli.live.view import LiveView

@@ -15,7 +15,7 @@ from pygit2.enums import FileMode
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.text.excerpts import last_words
 from codeconvoy.schemas.text.paths import normalise
-from codeconvoy.workers.run_program import ProgramTimeout, run_program
+from codeconvoy.workers.machine.run_program import ProgramTimeout, run_program
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.sandbox import open_sandbox
 

@@ -15,8 +15,8 @@ from codeconvoy.orchestrator.fleet.settings import ENV_PREFIX, Settings, load_se
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.text.excerpts import MAX_REASON_CHARS, last_lines
 from codeconvoy.workers.coding.programs.configured_accounts import OAUTH_TOKEN, OWN_OAUTH_TOKEN
-from codeconvoy.workers.operating_system import container_remedy
-from codeconvoy.workers.run_program import run_program
+from codeconvoy.workers.machine.operating_system import container_remedy
+from codeconvoy.workers.machine.run_program import run_program
 
 SHIPPED = Path(__file__).with_name("plugin")
 PLUGIN = "convoy@codeconvoy"

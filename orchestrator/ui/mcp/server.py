@@ -13,7 +13,7 @@ from mcp.types import ToolAnnotations
 from pydantic import Field
 
 from codeconvoy.orchestrator.actions.project.pinned_defaults import PinnedDefaults
-from codeconvoy.workers.operating_system import is_in_sandbox
+from codeconvoy.workers.machine.operating_system import is_in_sandbox
 lazy from codeconvoy.orchestrator.ui.mcp.calls import ToolCalls
 
 NAME = "convoy"

@@ -26,7 +26,7 @@ from codeconvoy.schemas.next_step import NextStep, StepKind
 from codeconvoy.schemas.parts.reports import AgentReport
 from codeconvoy.schemas.text.excerpts import both_ends, group_paths
 from codeconvoy.schemas.text.titles import title_of
-from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.credentials.redact import Redact
 
 # In bytes, which follow tokens more closely than characters do. Claude Code takes 25,000 tokens.
 LINE_BYTES = 160

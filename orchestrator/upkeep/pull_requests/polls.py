@@ -37,8 +37,8 @@ from codeconvoy.schemas.pull_request.polling import (
 from codeconvoy.schemas.pull_request.queue import PLACES_SHOWN, QueuePermit
 from codeconvoy.schemas.pull_request.record import PullRecord
 from codeconvoy.schemas.text.excerpts import MAX_REASON_CHARS
+from codeconvoy.workers.credentials.redact import Redact
 from codeconvoy.workers.forge.protocol import Forge, PullRequest
-from codeconvoy.workers.redact import Redact
 
 VISIT_SECONDS = 900.0
 """The time limit of a visit, which may fetch a repository and several logs."""

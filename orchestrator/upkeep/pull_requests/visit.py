@@ -67,11 +67,11 @@ from codeconvoy.schemas.pull_request.steps import (
     StartUpdate,
 )
 from codeconvoy.schemas.pull_request.talk import list_calls, next_message
+from codeconvoy.workers.credentials.redact import Redact
 from codeconvoy.workers.forge.api import ForgeRefusal
 from codeconvoy.workers.forge.ci_evidence import read_usual_checks
 from codeconvoy.workers.forge.markdown import marker, prose_line
 from codeconvoy.workers.forge.protocol import Forge, PullRequest
-from codeconvoy.workers.redact import Redact
 
 _NOTICE_CHARS = 1_000
 

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from codeconvoy.orchestrator.fleet.fleet import Fleet
 from codeconvoy.schemas.job.state import TaskState
 from codeconvoy.schemas.tasks import Task
-from codeconvoy.workers.backoff import until_tick
 from codeconvoy.workers.llm.prompt_store import KeptCall, KeptPrompt, PromptStore, TranscriptEntry
-from codeconvoy.workers.running_time import loop_time
+from codeconvoy.workers.waiting.backoff import until_tick
+from codeconvoy.workers.waiting.running_time import loop_time
 
 POLL_SECONDS = 0.5
 

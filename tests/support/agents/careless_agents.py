@@ -30,8 +30,8 @@ from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.consumers.detector.answers import merge_task_of
 from codeconvoy.workers.consumers.merge_worker.executor import MergeTasks
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR
 from codeconvoy.workers.presets.presets import presets
-from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import open_sandbox

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from codeconvoy.workers.checkouts.sandboxed_git import GIT_VARIABLES, UnreadableCheckout
-from codeconvoy.workers.run_program import run_program_async
+from codeconvoy.workers.machine.run_program import run_program_async
 from tests.support.waits import WAIT_SECONDS
 
 

@@ -16,7 +16,7 @@ from codeconvoy.workers.consumers.runner.pieces.board import (
     RunnerBoard,
 )
 from codeconvoy.workers.consumers.runner.pieces.messages import PieceOffer
-from codeconvoy.workers.running_time import loop_time
+from codeconvoy.workers.waiting.running_time import loop_time
 
 _MAX_ENTRIES = 10_000
 

@@ -14,6 +14,7 @@ from prometheus_client import CollectorRegistry
 from codeconvoy.orchestrator.fleet.redis_client import open_redis
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.roles import Role, RoleKind
+from codeconvoy.workers.credentials.redact import Redactor
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.providers.servers import access_of
@@ -22,7 +23,6 @@ from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.llm.proxy.pause import Pause
 from codeconvoy.workers.llm.safeguards.chain import Chain
-from codeconvoy.workers.redact import Redactor
 from tests.support.fakes.budget_log import Log
 from tests.support.models.llm_server import Asked, ModelServer
 from tests.support.models.llm_shapes import APIS

@@ -13,7 +13,7 @@ import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 
-from codeconvoy.workers.operating_system import LIBRARY_INSIDE
+from codeconvoy.workers.machine.operating_system import LIBRARY_INSIDE
 from tests.support.runner.needs import NEEDS, OUTSIDE, TOOLS
 
 BASIC_TOOLS = """

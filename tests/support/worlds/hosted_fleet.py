@@ -21,7 +21,7 @@ from codeconvoy.orchestrator.hosting.processes.component_kinds import FOLDS, WOR
 from codeconvoy.orchestrator.hosting.processes.components import ComponentMaker, run_all
 from codeconvoy.orchestrator.hosting.processes.host import Host
 from codeconvoy.orchestrator.ui import cli
-from codeconvoy.workers.running_time import run_in_running_time
+from codeconvoy.workers.waiting.running_time import run_in_running_time
 from tests.support.fakes.bus import MemoryBus
 from tests.support.processes.fleets import Done, ProcessFleet, unique_prefix
 from tests.support.servers.ports import CLOSED

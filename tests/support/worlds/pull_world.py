@@ -27,6 +27,7 @@ from codeconvoy.schemas.pull_request.polling import MIN_SECONDS, REQUESTS_PER_LO
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 from codeconvoy.schemas.pull_request.retest import STATUS_NAME
 from codeconvoy.schemas.results import PullRequestLink
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR
 from codeconvoy.workers.forge.protocol import (
     NO_LOG,
     CheckOutput,
@@ -36,7 +37,6 @@ from codeconvoy.workers.forge.protocol import (
     PullRequest,
     Reviews,
 )
-from codeconvoy.workers.redact import PATTERN_REDACTOR
 
 TESTS = CiSpec(checks=("tests",))
 

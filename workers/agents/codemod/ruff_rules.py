@@ -10,8 +10,8 @@ from codeconvoy.schemas.errors import AgentError
 from codeconvoy.schemas.text import decoding
 from codeconvoy.schemas.text.excerpts import last_words
 from codeconvoy.workers.agents.codemod.parsed_source import Rewrite
-from codeconvoy.workers.run_program import ProgramTimeout
-from codeconvoy.workers.run_ruff import CHECK_INPUT, RUFF_SECONDS, run_ruff_async
+from codeconvoy.workers.machine.run_program import ProgramTimeout
+from codeconvoy.workers.machine.run_ruff import CHECK_INPUT, RUFF_SECONDS, run_ruff_async
 
 
 class _Fix(msgspec.Struct):

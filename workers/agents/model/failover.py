@@ -22,7 +22,7 @@ from codeconvoy.workers.failure_owner import lacks_model_access
 from codeconvoy.workers.llm.provider import CallFailed, ModelUnavailable
 from codeconvoy.workers.llm.safeguards.chain import Switch
 from codeconvoy.workers.llm.usage import total
-from codeconvoy.workers.relocation import WHOLE_TASK, suspect_worker
+from codeconvoy.workers.machine.relocation import WHOLE_TASK, suspect_worker
 
 
 @dataclass(frozen=True, slots=True)

@@ -33,9 +33,9 @@ from codeconvoy.workers.checks.runs.preparation import PrepareFailed, outcome_of
 from codeconvoy.workers.checks.runs.project_sandbox import ProjectSandbox
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.ecosystems.installed_programs import add_installed_to_path
+from codeconvoy.workers.machine.relocation import note_success, suspect_worker
 from codeconvoy.workers.prepared.inputs import digest, select_inputs
 from codeconvoy.workers.prepared.prepared import Prepared
-from codeconvoy.workers.relocation import note_success, suspect_worker
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree

@@ -12,7 +12,6 @@ from collections import Counter
 from collections.abc import Mapping
 
 from codeconvoy.schemas.errors import AgentError, NoSandbox, ServiceFailed
-from codeconvoy.workers.cancellation import run_together
 from codeconvoy.workers.checks.runs.causes import shorten
 from codeconvoy.workers.checks.runs.cores import count_cores
 from codeconvoy.workers.checks.runs.junit import JunitReport
@@ -22,6 +21,7 @@ from codeconvoy.workers.checks.runs.shards import MAX_SHARDS, WAITING_CORES, Sha
 from codeconvoy.workers.checks.snapshot_commands import CheckPart, SharedPrepare, SnapshotCommands
 from codeconvoy.workers.checks.time_limits import is_silent
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.waiting.cancellation import run_together
 
 SLOW_SECONDS = 60.0
 """A command that takes longer is worth splitting."""

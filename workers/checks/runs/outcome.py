@@ -12,7 +12,7 @@ from codeconvoy.schemas.text.excerpts import last_lines
 from codeconvoy.workers.checks.runs.causes import digest_of, find_failed_tests
 from codeconvoy.workers.checks.runs.failures import ShownFailure, describe_failures, explain_output
 from codeconvoy.workers.checks.runs.junit import JunitReport
-from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
+from codeconvoy.workers.machine.run_program import NOT_STARTED_STATUSES
 
 OUTPUT_CHARS = 8_000
 """This many characters at the end of a command's output are kept."""

@@ -24,6 +24,7 @@ from codeconvoy.workers.checks.runs.toolchain_builds import ToolchainBuilds
 from codeconvoy.workers.checks.runs.trust import USERS_COMMAND, Trust
 from codeconvoy.workers.ecosystems.failures import MIRROR_REMEDY
 from codeconvoy.workers.ecosystems.mirrors import WebOrigin
+from codeconvoy.workers.machine.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.prepared.build_caches import WarmStart
 from codeconvoy.workers.prepared.cache import PreparedCache
 from codeconvoy.workers.prepared.fresh_clone import FreshClone
@@ -31,7 +32,6 @@ from codeconvoy.workers.prepared.inputs import digest, name_differences, select_
 from codeconvoy.workers.prepared.install_lock import install_lock
 from codeconvoy.workers.prepared.prepared import INPUTS, Manifest, Prepared, measure, store_files
 from codeconvoy.workers.prepared.writes import WriteFinder
-from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.downloads import UPLOAD_REMEDY
 from codeconvoy.workers.sandbox.forwarding import Forwarding

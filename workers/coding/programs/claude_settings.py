@@ -16,9 +16,9 @@ from codeconvoy.workers.coding.programs.agent_settings import (
     read_settings,
 )
 from codeconvoy.workers.coding.programs.policy_helper import Policy, PolicyHelper, policy_of
+from codeconvoy.workers.credentials.token_command import CACHE_SECONDS
 from codeconvoy.workers.llm.clouds.cloud import Platform
 from codeconvoy.workers.llm.clouds.credentials import TokenSource
-from codeconvoy.workers.token_command import CACHE_SECONDS
 
 MANAGED = Path("/etc/claude-code")
 """Holds the settings that an administrator enforces. They override the user's."""

@@ -14,7 +14,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.text import decoding
 from codeconvoy.schemas.text.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.text.exit_status import describe_status
-from codeconvoy.workers.run_program import run_program
+from codeconvoy.workers.machine.run_program import run_program
 
 REUSE_SECONDS = 60.0
 """How long a helper's output is reused: the shortest interval at which Claude Code itself runs it again."""

@@ -19,7 +19,7 @@ from codeconvoy.workers.coding.programs.subscriptions import (
     vendor_servers,
 )
 from codeconvoy.workers.llm.clouds.cloud import Cloud, Platform, cloud_of
-from codeconvoy.workers.operating_system import is_in_container
+from codeconvoy.workers.machine.operating_system import is_in_container
 from codeconvoy.workers.presets.presets import Preset, preset_of
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.sandbox.toolchains.programs import SYSTEM, holds_home, installation_of, interpreter_of

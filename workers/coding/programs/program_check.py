@@ -9,8 +9,8 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.text.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.text.exit_status import describe_status
 from codeconvoy.workers.coding.programs.program import AgentProgram, install_remedy
+from codeconvoy.workers.machine.run_program import run_program
 from codeconvoy.workers.presets.presets import Login, Preset
-from codeconvoy.workers.run_program import run_program
 
 HELP_SECONDS = 60.0
 """The timeout for checking a program's help or login. Some programs take seconds to start."""

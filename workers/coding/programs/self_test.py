@@ -6,7 +6,7 @@ from dataclasses import replace
 from codeconvoy.schemas.errors import NotStarted
 from codeconvoy.workers.coding.programs.program import AgentProgram
 from codeconvoy.workers.coding.programs.program_check import HELP_SECONDS
-from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
+from codeconvoy.workers.machine.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.sandbox.limits import FOR_CHECKOUTS
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import open_sandbox

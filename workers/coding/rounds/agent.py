@@ -21,7 +21,7 @@ from codeconvoy.workers.coding.rounds.reviewing import add_tests, review
 from codeconvoy.workers.coding.turns.activities import Activity
 from codeconvoy.workers.coding.turns.agent_run import START_STEP
 from codeconvoy.workers.llm.provider import CallFailed, Failure, Origin
-from codeconvoy.workers.relocation import suspect_worker
+from codeconvoy.workers.machine.relocation import suspect_worker
 from codeconvoy.workers.tasks.agent_work.executor import TaskAgent
 from codeconvoy.workers.tasks.command_outputs import CommandOutputs
 from codeconvoy.workers.tasks.held_proposals import HeldChange

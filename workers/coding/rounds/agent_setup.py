@@ -64,21 +64,21 @@ from codeconvoy.workers.coding.turns.refused_requests import Refusals
 from codeconvoy.workers.coding.turns.transcript import Transcript
 from codeconvoy.workers.coding.wording.first_message import Briefing, Network
 from codeconvoy.workers.consumers.gate.queued_base import QueuedBase
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.llm.prompt_store import EntryKind, RedisPrompts
 from codeconvoy.workers.llm.provider import Origin
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
 from codeconvoy.workers.llm.proxy.first_request import FirstRequest
 from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
-from codeconvoy.workers.merge.moved_code.trees import may_follow_moves
-from codeconvoy.workers.prepared.prepared import Prepared
-from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
-from codeconvoy.workers.relocation import (
+from codeconvoy.workers.machine.relocation import (
     current_relocation,
     has_failed_elsewhere,
     note_success,
     suspect_worker,
 )
+from codeconvoy.workers.merge.moved_code.trees import may_follow_moves
+from codeconvoy.workers.prepared.prepared import Prepared
 from codeconvoy.workers.runtime.projection.protocol import Records, WorkspaceFiles
 from codeconvoy.workers.runtime.store.worker_slots import WorkerSlots
 from codeconvoy.workers.sandbox.command_log import CommandLog

@@ -16,7 +16,6 @@ from codeconvoy.schemas.results import Checked
 from codeconvoy.schemas.roles import RoleKind
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.workspace.state import Base
-from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.coding.turns.activities import RedisActivities
 from codeconvoy.workers.coding.wording.first_message import (
     MAX_OTHER_GOAL_CHARS,
@@ -30,6 +29,7 @@ from codeconvoy.workers.ecosystems.project import ProjectFiles
 from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.result.directories import borrowed_check
 from codeconvoy.workers.tasks.run_while import defer_deadline
+from codeconvoy.workers.waiting.backoff import poll
 
 DISPATCH_SECONDS = 2.0
 """The wait for the projection of a task's job, which may lag behind the task."""

@@ -18,7 +18,6 @@ from codeconvoy.schemas.parts.votes import HeldProposal
 from codeconvoy.schemas.proposals import SCRIPT_AUTHOR, LeftOut, ProposalRecord, Proposed, StoredResult
 from codeconvoy.schemas.tasks import AddedTests, Task
 from codeconvoy.schemas.workspace.stacked_reworks import renumber
-from codeconvoy.workers.cancellation import run_to_end
 from codeconvoy.workers.checkouts.checkout import Checkout
 from codeconvoy.workers.checkouts.collecting import Collected, mode_of
 from codeconvoy.workers.checkouts.side_work import find_side_work
@@ -49,6 +48,7 @@ from codeconvoy.workers.snapshots.draft_rebase import with_known_files
 from codeconvoy.workers.snapshots.update import read_all
 from codeconvoy.workers.tasks.run_while import defer_deadline, retry_while_unavailable
 from codeconvoy.workers.tasks.task_handler import STORE_SECONDS
+from codeconvoy.workers.waiting.cancellation import run_to_end
 
 MAX_DRAFT_BYTES = 100_000_000
 """The maximum size of all files' contents in a draft."""

@@ -39,7 +39,7 @@ from codeconvoy.workers.coding.wording.settings_format import (
 )
 from codeconvoy.workers.ecosystems.repository import UNKNOWN_COMMANDS, detect_layout
 from codeconvoy.workers.job_projection.job_search import earlier_setup
-from codeconvoy.workers.operating_system import advise_installing
+from codeconvoy.workers.machine.operating_system import advise_installing
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.agent_work.proposals import proposal_of

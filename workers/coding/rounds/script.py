@@ -18,10 +18,10 @@ from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.coding.turns.activities import Activity
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
 from codeconvoy.workers.coding.wording.messages import listed
+from codeconvoy.workers.credentials.redact import Redact
 from codeconvoy.workers.failure_owner import FailureVerdict, judge_download
-from codeconvoy.workers.redact import Redact
-from codeconvoy.workers.relocation import note_success, suspect_worker
-from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
+from codeconvoy.workers.machine.relocation import note_success, suspect_worker
+from codeconvoy.workers.machine.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.sandbox.command_log import MAX_LOG_BYTES, CommandLog
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.tasks.run_while import run_while

@@ -39,7 +39,7 @@ from codeconvoy.workers.coding.turns.failures import Objection
 from codeconvoy.workers.coding.turns.turn import Ended
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.first_message import paragraphs
-from codeconvoy.workers.relocation import current_relocation
+from codeconvoy.workers.machine.relocation import current_relocation
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.tasks.run_while import retry_while_unavailable, run_while
 

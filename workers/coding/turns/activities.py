@@ -13,7 +13,7 @@ from redis.exceptions import RedisError
 
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.text import decoding
-from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR, Redact
 lazy from codeconvoy.workers.coding.wording.first_message import Briefing
 
 KEEP_SECONDS = 60

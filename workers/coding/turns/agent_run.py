@@ -38,12 +38,12 @@ from codeconvoy.workers.coding.turns.sync_command import SyncCommand
 from codeconvoy.workers.coding.turns.turn import MAX_INTERRUPTS, AgentTurn, Ended
 from codeconvoy.workers.coding.wording import messages
 from codeconvoy.workers.coding.wording.first_message import Briefing, paragraphs
-from codeconvoy.workers.disk_space import find_full_disk, retry_with_room
 from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.llm.prompt_store import EntryKind
 from codeconvoy.workers.llm.proxy.agent_calls import AgentCalls
+from codeconvoy.workers.machine.disk_space import find_full_disk, retry_with_room
+from codeconvoy.workers.machine.relocation import current_relocation, note_success, suspect_worker
 from codeconvoy.workers.presets.presets import PresetValues, start_of
-from codeconvoy.workers.relocation import current_relocation, note_success, suspect_worker
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 from codeconvoy.workers.sandbox.web_contacts import WebContacts

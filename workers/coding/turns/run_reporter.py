@@ -8,7 +8,7 @@ import msgspec
 
 from codeconvoy.workers.coding.turns.activities import Activity, RedisActivities
 from codeconvoy.workers.coding.turns.inbox import Inbox
-from codeconvoy.workers.disk_space import find_full_disk
+from codeconvoy.workers.machine.disk_space import find_full_disk
 
 
 @dataclass(slots=True)

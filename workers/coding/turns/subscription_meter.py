@@ -13,7 +13,6 @@ import msgspec
 
 from codeconvoy.schemas.errors import Paused, Unavailable
 from codeconvoy.schemas.proposals import AgentSession
-from codeconvoy.workers.cancellation import run_to_end
 from codeconvoy.workers.coding.programs.printed_events import Progress, stored_reports
 from codeconvoy.workers.coding.programs.stored_calls import stored_calls
 from codeconvoy.workers.coding.turns.reported_cost import Charge, ReportedCost
@@ -21,6 +20,7 @@ from codeconvoy.workers.llm.proxy.agent_calls import BOOKING_SECONDS, AgentCalls
 from codeconvoy.workers.presets.presets import Preset
 from codeconvoy.workers.sandbox.directory import Directory
 from codeconvoy.workers.sandbox.sandbox import Sandbox
+from codeconvoy.workers.waiting.cancellation import run_to_end
 
 MAX_READ_BYTES = 32_000_000
 """The most that is read of one file at a time."""

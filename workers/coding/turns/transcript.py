@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 from itertools import groupby
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.backoff import sleep_unless, until_tick
+from codeconvoy.workers.credentials.redact import Redact
 from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
-from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.waiting.backoff import sleep_unless, until_tick
 
 FLUSH_SECONDS = 0.5
 STORE_SECONDS = 2.0

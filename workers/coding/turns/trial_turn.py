@@ -28,6 +28,7 @@ from codeconvoy.workers.coding.turns.launch import (
     start_agent,
 )
 from codeconvoy.workers.coding.turns.turn import AgentTurn, Ended
+from codeconvoy.workers.credentials.redact import Redactor
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import CallFailed, Failure, Origin
 from codeconvoy.workers.llm.providers.servers import ServerAccess
@@ -36,7 +37,6 @@ from codeconvoy.workers.llm.proxy.model_proxy import ModelProxy
 from codeconvoy.workers.llm.safeguards.budget import BudgetLog
 from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.presets.presets import PresetValues, start_of
-from codeconvoy.workers.redact import Redactor
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 from codeconvoy.workers.sandbox.sandbox import Sandbox, open_sandbox
 

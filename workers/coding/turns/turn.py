@@ -15,7 +15,6 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from codeconvoy.workers.backoff import until_tick
 from codeconvoy.workers.coding.programs.printed_events import MAX_STEP_CHARS, Progress, progress_after
 from codeconvoy.workers.coding.turns.inbox import Inbox
 from codeconvoy.workers.coding.wording import messages
@@ -23,6 +22,7 @@ from codeconvoy.workers.coding.wording.first_message import paragraphs
 from codeconvoy.workers.llm.prompt_store import EntryKind
 from codeconvoy.workers.presets.presets import Preset, encode_message
 from codeconvoy.workers.sandbox.session import IDLE_SHARE, Session
+from codeconvoy.workers.waiting.backoff import until_tick
 
 LOOK_SECONDS = 1.0
 """The usual interval between two inspections of a running agent."""

@@ -14,9 +14,9 @@ from codeconvoy.schemas.text.file_limits import MAX_SETTINGS_BYTES, check_size, 
 from codeconvoy.workers.checks.check_setup import check_prepare_inputs, check_reporting
 from codeconvoy.workers.checks.preflight.settings_trial import TRIAL_SECONDS, PlantedBug
 from codeconvoy.workers.coding.wording.first_message import Briefing, paragraphs, project_notes
+from codeconvoy.workers.credentials.redact import Redact
 from codeconvoy.workers.ecosystems.project import REPORT_FILE
 from codeconvoy.workers.project_settings.comments import read_comments
-from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.sandbox.services.ready_made import service_problems
 
 SETTINGS_FILE = "convoy.toml"

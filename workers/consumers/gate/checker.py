@@ -25,7 +25,7 @@ from codeconvoy.workers.checks.whole_check import count_free_runs, run_check
 from codeconvoy.workers.consumers.gate.evidence import CheckRun
 from codeconvoy.workers.consumers.gate.stack import Stack
 from codeconvoy.workers.job_projection.protocol import Jobs
-from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
+from codeconvoy.workers.machine.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange, with_edits

@@ -40,7 +40,6 @@ from codeconvoy.schemas.tasks import CheckWork, Task
 from codeconvoy.schemas.workspace.gate import after_check
 from codeconvoy.schemas.workspace.stacked_reworks import find_finished_reworks
 from codeconvoy.schemas.workspace.state import QueueEntry
-from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.checks.blame import latest_failures
 from codeconvoy.workers.checks.missing_tools import suspect_tools
 from codeconvoy.workers.checks.runs.cores import WAIT_SHARE
@@ -84,7 +83,7 @@ from codeconvoy.workers.consumers.gate.warm import (
 from codeconvoy.workers.consumers.git_worker.early_commits import MergedCommit
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.job_projection.protocol import Jobs
-from codeconvoy.workers.relocation import (
+from codeconvoy.workers.machine.relocation import (
     SelfTest,
     current_relocation,
     has_failed_elsewhere,
@@ -93,13 +92,14 @@ from codeconvoy.workers.relocation import (
 )
 from codeconvoy.workers.result.last_check import ReadControl, may_be_workers_fault, run_last_check
 from codeconvoy.workers.result.passes import has_ever_passed
-from codeconvoy.workers.running_time import loop_time
 from codeconvoy.workers.runtime.bus.forgotten import MARK_MS
 from codeconvoy.workers.runtime.projection.protocol import Records, WorkspaceView
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.run_while import LOOK_SECONDS, run_while
 from codeconvoy.workers.tasks.task_handler import is_awaited
+from codeconvoy.workers.waiting.backoff import poll
+from codeconvoy.workers.waiting.running_time import loop_time
 
 MAX_REMEMBERED = 64
 """The number of workspaces whose runs a worker remembers."""

@@ -15,7 +15,6 @@ from codeconvoy.schemas.parts.findings import CheckFinding, FindingKind, for_rec
 from codeconvoy.schemas.parts.gate_records import Basis, GateSettings
 from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.workspace.protection import must_explain
-from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.checks.check_setup import CheckSetup
 from codeconvoy.workers.checks.runs.causes import find_failed_tests
 from codeconvoy.workers.checks.weakening import judge_edits_of
@@ -27,6 +26,7 @@ from codeconvoy.workers.consumers.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.consumers.gate.stack import Stack, Stacked
 from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange
+from codeconvoy.workers.waiting.backoff import sleep_unless
 from codeconvoy.workers.weakening import by_runs
 from codeconvoy.workers.weakening.by_diff import TestDiff
 from codeconvoy.workers.weakening.by_runs import RunResult

@@ -22,10 +22,10 @@ from codeconvoy.workers.consumers.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.consumers.gate.search import StartRun
 from codeconvoy.workers.consumers.gate.stack import Stack
 from codeconvoy.workers.consumers.gate.warm import is_head_new
-from codeconvoy.workers.running_time import loop_time
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.run_while import LOOK_SECONDS, run_while
+from codeconvoy.workers.waiting.running_time import loop_time
 
 
 @dataclass(eq=False, slots=True)

@@ -34,7 +34,7 @@ from codeconvoy.workers.campaigns.verdicts import (
 from codeconvoy.workers.checks.missing_tools import suspect_tools
 from codeconvoy.workers.consumers.gate.checker import task_for, with_prefix
 from codeconvoy.workers.consumers.gate.stack import Stack, Stacked
-from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.credentials.redact import Redact
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.tasks.command_outputs import CommandOutputs

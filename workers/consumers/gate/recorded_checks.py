@@ -25,7 +25,7 @@ from codeconvoy.schemas.text.excerpts import (
 from codeconvoy.workers.checks.blame import latest_failures
 from codeconvoy.workers.consumers.gate.checker import Checker, CheckRequest
 from codeconvoy.workers.consumers.gate.evidence import CheckRun
-from codeconvoy.workers.redact import PATTERN_REDACTOR, Redact
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR, Redact
 from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter

@@ -47,7 +47,7 @@ from codeconvoy.workers.git.references import defuse_ci_skips
 from codeconvoy.workers.git.remote.outgoing import fork_point
 from codeconvoy.workers.git.trees import changed_files
 from codeconvoy.workers.job_projection.protocol import Jobs
-from codeconvoy.workers.relocation import WHOLE_TASK, suspect_worker
+from codeconvoy.workers.machine.relocation import WHOLE_TASK, suspect_worker
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.tasks.outage_limit import PartlyDone
 from codeconvoy.workers.tasks.proposal_writer import wait_for

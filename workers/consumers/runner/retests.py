@@ -23,11 +23,11 @@ from codeconvoy.workers.checks.spread import OtherRunners, Spread
 from codeconvoy.workers.checks.whole_check import run_check
 from codeconvoy.workers.consumers.runner.pieces.sending import PieceSender
 from codeconvoy.workers.consumers.runner.trial_merges import MergedHeads, read_trial_merge
+from codeconvoy.workers.credentials.redact import Redact
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.job_projection.protocol import Jobs
 from codeconvoy.workers.project_settings.choice import directory_check
 from codeconvoy.workers.project_settings.files import file_in
-from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.result.last_check import Control, run_last_check
 from codeconvoy.workers.result.merge_checks import select_merge_checks
 from codeconvoy.workers.result.passes import conditions_of

@@ -40,16 +40,16 @@ from codeconvoy.workers.checks.spread import Spread
 from codeconvoy.workers.checks.whole_check import passes_again, run_check
 from codeconvoy.workers.consumers.runner.pieces.sending import PieceSender
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.relocation import (
+from codeconvoy.workers.machine.relocation import (
     WHOLE_TASK,
     current_relocation,
     note_success,
     suspect_worker,
     with_workers,
 )
+from codeconvoy.workers.machine.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.result.last_check import Control, ReadControl, may_be_workers_fault, run_last_check
 from codeconvoy.workers.result.passes import has_ever_passed
-from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.scratch import remove_left_over

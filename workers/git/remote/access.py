@@ -14,7 +14,7 @@ import pygit2
 
 from codeconvoy.workers.git.source import Local, Source
 from codeconvoy.workers.git.transport.command import ConfigEntry, read_config
-from codeconvoy.workers.run_program import run_program
+from codeconvoy.workers.machine.run_program import run_program
 
 _KEY = re.compile(r"core\.sshcommand|ssh\.variant|(?:http|credential)\..+")
 _LIST_KEY = re.compile(r".+\.(?:helper|extraheader)")

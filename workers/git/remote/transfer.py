@@ -16,6 +16,7 @@ from pathlib import Path
 import pygit2
 
 from codeconvoy.schemas.errors import BadInput, GitUnavailable, Unreachable
+from codeconvoy.workers.credentials.redact import Redactor, url_secrets
 from codeconvoy.workers.git.history_cache import is_partial
 from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.remote.access import Transport
@@ -32,7 +33,6 @@ from codeconvoy.workers.git.transport.host_reply import HostReply
 from codeconvoy.workers.git.transport.listings import shared_listing
 from codeconvoy.workers.git.transport.routes import GitLogin
 from codeconvoy.workers.git.trees import MAX_TREE_FILES
-from codeconvoy.workers.redact import Redactor, url_secrets
 
 _ASK_SECONDS = 60.0
 _PROMISOR = "convoy-promisor"

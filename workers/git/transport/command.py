@@ -19,10 +19,10 @@ from typing import NamedTuple
 from codeconvoy.schemas.errors import BadInput, DoubtfulRefusal, GitUnavailable, NoAccess, NoAnswer
 from codeconvoy.schemas.text.excerpts import last_words
 from codeconvoy.schemas.text.exit_status import describe_kill
-from codeconvoy.workers.disk_space import raise_if_full
 from codeconvoy.workers.git.transport.host_reply import HostReply, TracedRun, find_reply, trace_variables
 from codeconvoy.workers.git.transport.silence import SilenceWatch
-from codeconvoy.workers.run_program import ProgramTimeout, run_program
+from codeconvoy.workers.machine.disk_space import raise_if_full
+from codeconvoy.workers.machine.run_program import ProgramTimeout, run_program
 
 DEADLINE_SECONDS = 600.0
 LS_REMOTE_SECONDS = 60.0

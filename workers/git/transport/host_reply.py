@@ -12,7 +12,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-from codeconvoy.workers.run_program import ProgramResult
+from codeconvoy.workers.machine.run_program import ProgramResult
 
 _HTTP_STATUS = re.compile(rb"(?m)^<= Recv header: HTTP/\S+ (\d{3})|^=> Send header: ")
 _ERROR_PACKET = re.compile(rb"(?m)^packet: +\S+< ERR ")

@@ -10,9 +10,9 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import NamedTuple
 
+from codeconvoy.workers.credentials.token_command import RenewedToken
 from codeconvoy.workers.git.transport.command import DEADLINE_SECONDS, GitFailed, git
 from codeconvoy.workers.git.transport.host_reply import HostReply
-from codeconvoy.workers.token_command import RenewedToken
 
 _TOKEN_VARIABLE = "CONVOY_FORGE_TOKEN"
 _HELPER = f'!f() {{ echo username=%s; echo "password=${_TOKEN_VARIABLE}"; }}; f'

@@ -17,7 +17,6 @@ from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.ids import blob_id
 from codeconvoy.schemas.text.excerpts import first_names
 from codeconvoy.schemas.text.paths import is_normal
-from codeconvoy.workers.disk_space import raise_if_full
 from codeconvoy.workers.git import trailers
 from codeconvoy.workers.git.attributes import Attributes
 from codeconvoy.workers.git.incoming import Differences
@@ -27,6 +26,7 @@ from codeconvoy.workers.git.transport.command import GitFailed, git, scratch_rep
 from codeconvoy.workers.git.trees import entry_at
 from codeconvoy.workers.git.writing.identity import Identity, Person
 from codeconvoy.workers.git.writing.signing import recommit
+from codeconvoy.workers.machine.disk_space import raise_if_full
 from codeconvoy.workers.merge.object_store import GIT_MODES
 from codeconvoy.workers.runtime.projection.protocol import Change
 

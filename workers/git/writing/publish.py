@@ -11,12 +11,12 @@ from pathlib import Path
 import pygit2
 
 from codeconvoy.schemas.errors import BadInput, CheckedOut
-from codeconvoy.workers.disk_space import raise_if_full
 from codeconvoy.workers.git.linked_worktrees import common_directory
 from codeconvoy.workers.git.remote.push import push
 from codeconvoy.workers.git.source import Remote, Source, refresh, remote_refs_of
 from codeconvoy.workers.git.trailers import parse, text_of
 from codeconvoy.workers.git.transport.listings import shared_listing
+from codeconvoy.workers.machine.disk_space import raise_if_full
 
 _MAX_LINKS = 5
 """The longest chain of symbolic refs that is followed, as in git."""

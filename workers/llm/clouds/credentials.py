@@ -14,8 +14,8 @@ import msgspec
 
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.text import decoding
-from codeconvoy.workers.redact import add_secret
-from codeconvoy.workers.token_command import (
+from codeconvoy.workers.credentials.redact import add_secret
+from codeconvoy.workers.credentials.token_command import (
     CACHE_SECONDS,
     RenewedToken,
     TokenCommandFailed,

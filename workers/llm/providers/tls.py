@@ -9,7 +9,7 @@ from threading import Lock
 import msgspec
 
 from codeconvoy.schemas.errors import BadInput
-from codeconvoy.workers.tls_context import client_context
+from codeconvoy.workers.credentials.tls_context import client_context
 
 logger = logging.getLogger(__name__)
 

@@ -10,7 +10,7 @@ from codeconvoy.workers.llm.provider import Call, CallFailed, ModelUnavailable, 
 from codeconvoy.workers.llm.proxy.receiver import HttpReceiver
 from codeconvoy.workers.llm.safeguards.rate_limit import LineTooLong
 from codeconvoy.workers.llm.safeguards.retry import retrying
-from codeconvoy.workers.relocation import current_relocation
+from codeconvoy.workers.machine.relocation import current_relocation
 
 WAIT_SECONDS = 240.0
 """Maximum time that a request waits until a call can be made. After that, its agent retries."""

@@ -5,6 +5,7 @@ from dataclasses import replace
 from codeconvoy.schemas.budget import Amounts
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.roles import Role
+from codeconvoy.workers.credentials.redact import Redactor
 from codeconvoy.workers.llm.prices import price_of
 from codeconvoy.workers.llm.provider import Origin, Provider, server_of
 from codeconvoy.workers.llm.providers.servers import ServerAccess
@@ -13,7 +14,6 @@ from codeconvoy.workers.llm.proxy.shared_prefix import FirstCall, PrefixSharingP
 from codeconvoy.workers.llm.proxy.upstream import IDLE_SECONDS, ForwardingProvider
 from codeconvoy.workers.llm.safeguards.chain import Chain
 from codeconvoy.workers.llm.safeguards.cost_log import CallCost
-from codeconvoy.workers.redact import Redactor
 
 MAX_MODELS = 32
 """Limit on the models in one process, since each has a rate, a breaker and metrics."""

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from codeconvoy.schemas.errors import AgentError, Paused, Unavailable
+from codeconvoy.workers.credentials.redact import Redact
 from codeconvoy.workers.llm.provider import CallFailed, Failure
-from codeconvoy.workers.redact import Redact
 
 RETRY_AFTER = 10.0
 """Default number of seconds after which an agent retries."""

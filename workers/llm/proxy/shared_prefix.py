@@ -12,10 +12,10 @@ from typing import override
 
 import msgspec
 
-from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.llm.provider import Call, Provider, ProviderWrapper, Reply
 from codeconvoy.workers.llm.proxy.conversation import CACHE_SECONDS, RequestPart, name_of
 from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap
+from codeconvoy.workers.waiting.backoff import poll
 
 WAIT_SECONDS = 5.0
 """The longest wait. A streamed reply usually begins within three seconds."""

@@ -13,6 +13,7 @@ from typing import override
 import httpx2
 
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.credentials.redact import MARK, Redactor, spellings
 from codeconvoy.workers.llm.provider import (
     Call,
     CallFailed,
@@ -46,7 +47,6 @@ from codeconvoy.workers.llm.providers.transport import (
 )
 from codeconvoy.workers.llm.proxy.endpoints import reader_for
 from codeconvoy.workers.llm.proxy.request_body import added_fields, lowered_fields, with_fields
-from codeconvoy.workers.redact import MARK, Redactor, spellings
 
 IDLE_SECONDS = 600.0
 """Timeout for silence. Claude Code and Codex allow 300 s in a stream, and Claude Code waits 600 s for a whole

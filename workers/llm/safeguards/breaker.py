@@ -17,6 +17,7 @@ from typing import override
 import msgspec
 
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.llm.provider import (
     Call,
     CallFailed,
@@ -27,8 +28,7 @@ from codeconvoy.workers.llm.provider import (
 )
 from codeconvoy.workers.llm.safeguards.recent_requests import RecentRequests
 from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap, StatefulProvider
-from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
-from codeconvoy.workers.relocation import claim_probe
+from codeconvoy.workers.machine.relocation import claim_probe
 
 FAILURES = 3
 OPEN_SECONDS = 30.0

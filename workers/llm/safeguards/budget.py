@@ -26,7 +26,6 @@ from codeconvoy.schemas.errors import BusError, CeilingReached, OverBudget, Unav
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
 from codeconvoy.schemas.job_spec import Budget
 from codeconvoy.schemas.roles import Role
-from codeconvoy.workers.cancellation import run_to_end
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.prices import Price, is_free
 from codeconvoy.workers.llm.provider import (
@@ -67,6 +66,7 @@ from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS
 from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap
 from codeconvoy.workers.llm.safeguards.worst_case import covers, demand_of, fitted, worst_of
 from codeconvoy.workers.runtime.store.scripts import PATIENCE_SECONDS, patiently
+from codeconvoy.workers.waiting.cancellation import run_to_end
 
 READING_SECONDS = 60.0
 """Time that one process may take to read a budget from the log before another one takes over."""

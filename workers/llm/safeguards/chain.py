@@ -26,7 +26,7 @@ import msgspec
 from redis.asyncio import Redis
 
 from codeconvoy.schemas.roles import Role
-from codeconvoy.workers.backoff import sleep_unless
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.prices import price_of
 from codeconvoy.workers.llm.prompt_store import PromptStore
@@ -79,8 +79,8 @@ from codeconvoy.workers.llm.safeguards.shared_state import (
     VolatileAtomicMap,
 )
 from codeconvoy.workers.llm.safeguards.traced import TracedProvider, WatchedProvider
-from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
+from codeconvoy.workers.waiting.backoff import sleep_unless
 
 KEEP_SECONDS = 3_600
 """Time for which an unused breaker or rate limiter is kept."""

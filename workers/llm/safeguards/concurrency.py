@@ -14,7 +14,6 @@ from typing import override
 
 import msgspec
 
-from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.llm.provider import (
     Call,
     CallFailed,
@@ -24,6 +23,7 @@ from codeconvoy.workers.llm.provider import (
     Reply,
 )
 from codeconvoy.workers.llm.safeguards.shared_state import AtomicMap, StatefulProvider
+from codeconvoy.workers.waiting.backoff import poll
 
 LEASE_SECONDS = 15.0
 """The seconds after which the place of a dead process becomes free."""

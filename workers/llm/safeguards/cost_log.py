@@ -14,9 +14,9 @@ from typing import override
 from codeconvoy.schemas.budget import Amounts, Assumed
 from codeconvoy.schemas.errors import BusError, Unavailable
 from codeconvoy.schemas.job_facts import CallBegun, CallEnded
-from codeconvoy.workers.cancellation import run_to_end
 from codeconvoy.workers.llm.provider import Call, Meter, Origin, Provider, ProviderWrapper, Reply
 from codeconvoy.workers.llm.safeguards.budget import BudgetLog
+from codeconvoy.workers.waiting.cancellation import run_to_end
 
 WRITE_SECONDS = 10.0
 

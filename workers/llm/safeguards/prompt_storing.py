@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.text.excerpts import MAX_QUOTE_CHARS
+from codeconvoy.workers.credentials.redact import Redact
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.prompt_store import KeptCall, PromptStore, prompt_of, reply_key
 from codeconvoy.workers.llm.provider import (
@@ -23,7 +24,6 @@ from codeconvoy.workers.llm.provider import (
     Reply,
     fingerprint,
 )
-from codeconvoy.workers.redact import Redact
 
 AT_ONCE = 64
 """The limit on copies that are written at once. Further ones are dropped."""

@@ -30,8 +30,7 @@ from redis.asyncio import Redis
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.text import decoding
-from codeconvoy.workers.backoff import poll
-from codeconvoy.workers.cancellation import run_to_end
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import (
     Call,
@@ -42,9 +41,10 @@ from codeconvoy.workers.llm.provider import (
     Reply,
     fingerprint,
 )
-from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.runtime.bus.tracing import OFF, Tracing
 from codeconvoy.workers.runtime.store.scripts import RedisBusy, patiently, unavailable_on_error
+from codeconvoy.workers.waiting.backoff import poll
+from codeconvoy.workers.waiting.cancellation import run_to_end
 
 TTL_SECONDS = 3_600
 LEASE_SECONDS = 15.0

@@ -7,8 +7,8 @@ would reach files, events and commits. Secrets that the prompt itself held are t
 from dataclasses import replace
 from typing import override
 
+from codeconvoy.workers.credentials.redact import Redactor
 from codeconvoy.workers.llm.provider import Call, Provider, ProviderWrapper, Reply
-from codeconvoy.workers.redact import Redactor
 
 
 class RedactingProvider(ProviderWrapper):

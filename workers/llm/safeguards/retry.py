@@ -20,7 +20,6 @@ from tenacity import (
 )
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.backoff import Pauses
 from codeconvoy.workers.llm.provider import (
     Call,
     CallFailed,
@@ -30,7 +29,8 @@ from codeconvoy.workers.llm.provider import (
     ProviderWrapper,
     Reply,
 )
-from codeconvoy.workers.relocation import current_relocation
+from codeconvoy.workers.machine.relocation import current_relocation
+from codeconvoy.workers.waiting.backoff import Pauses
 
 ATTEMPTS = 3
 """The most HTTP requests of one logical call."""

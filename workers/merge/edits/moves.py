@@ -13,7 +13,6 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Set
 from typing import NamedTuple
 
-from codeconvoy.workers.cancellation import raise_if_cancelled
 from codeconvoy.workers.merge.edits.blocks import (
     MAX_GAP,
     MIN_LINES,
@@ -25,6 +24,7 @@ from codeconvoy.workers.merge.edits.blocks import (
 )
 from codeconvoy.workers.merge.lines.kinds import Lines, has_long_word, is_blank, is_distinctive, is_header
 from codeconvoy.workers.merge.lines.line_diff import find_removed
+from codeconvoy.workers.waiting.cancellation import raise_if_cancelled
 
 Files = Mapping[str, Lines]
 """One version of the text files, by path."""

@@ -10,9 +10,9 @@ from typing import Literal, NamedTuple
 
 from codeconvoy.schemas.errors import GitUnavailable
 from codeconvoy.schemas.text.exit_status import describe_kill
+from codeconvoy.workers.machine.run_program import ProgramTimeout, run_program
 from codeconvoy.workers.merge.languages.lock_files import REGENERATE, is_lock_file
 from codeconvoy.workers.merge.sides import Sides
-from codeconvoy.workers.run_program import ProgramTimeout, run_program
 
 LABELS = ("ours", "theirs")
 """The names of the sides in conflict markers."""

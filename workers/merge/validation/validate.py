@@ -19,13 +19,13 @@ lazy import yaml
 
 from codeconvoy.schemas.errors import NotStarted
 from codeconvoy.schemas.text.exit_status import describe_kill
+from codeconvoy.workers.machine.run_program import ProgramTimeout
+from codeconvoy.workers.machine.run_ruff import CHECK_INPUT, run_ruff
 from codeconvoy.workers.merge.languages import detect_language, is_data
 from codeconvoy.workers.merge.languages.changelogs import find_slipped_entry, lists_releases
 from codeconvoy.workers.merge.lines.markers import new_marker
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.validation.duplicate_names import doubled_names
-from codeconvoy.workers.run_program import ProgramTimeout
-from codeconvoy.workers.run_ruff import CHECK_INPUT, run_ruff
 from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
 lazy from codeconvoy.workers.merge.validation.missing_names import missing_names
 

@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 
 from codeconvoy.schemas.errors import Fenced, PartitionLost, Unavailable, Undecodable
-from codeconvoy.workers.cancellation import run_together
 from codeconvoy.workers.runtime.bus.protocol import (
     Committed,
     Consumer,
@@ -26,6 +25,7 @@ from codeconvoy.workers.runtime.engine.fold_states import FoldStates
 from codeconvoy.workers.runtime.engine.stopped_partitions import Stops
 from codeconvoy.workers.runtime.engine.wakeup import woken_by
 from codeconvoy.workers.runtime.store.partition_state import StateStore
+from codeconvoy.workers.waiting.cancellation import run_together
 
 logger = logging.getLogger(__name__)
 

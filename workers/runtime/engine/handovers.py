@@ -16,11 +16,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.runtime.engine.crash_counts import At
 from codeconvoy.workers.runtime.engine.handler import PoolLimits
 from codeconvoy.workers.runtime.engine.lanes import Assignment, Delivery, Lane
 from codeconvoy.workers.runtime.engine.leases import RELEASED, Lease, Leases
+from codeconvoy.workers.waiting.backoff import sleep_unless
 
 logger = logging.getLogger(__name__)
 

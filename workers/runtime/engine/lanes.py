@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from codeconvoy.schemas.topics import JOB_HEADER, ORDINAL_HEADER, OWNER_HEADER, PRIORITY_HEADER
-from codeconvoy.workers.relocation import FailedTry
+from codeconvoy.workers.machine.relocation import FailedTry
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
 from codeconvoy.workers.runtime.engine.crash_counts import UNSUSPECTED, Attempt
 from codeconvoy.workers.runtime.engine.done_offsets import Offsets

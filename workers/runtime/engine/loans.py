@@ -7,7 +7,7 @@ import msgspec
 from redis.asyncio import Redis
 
 from codeconvoy.schemas.text import decoding
-from codeconvoy.workers.relocation import FailedTry
+from codeconvoy.workers.machine.relocation import FailedTry
 from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
 VALID_SECONDS = 6

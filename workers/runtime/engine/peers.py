@@ -6,9 +6,9 @@ from dataclasses import dataclass, field, replace
 
 from codeconvoy.schemas.text.excerpts import MAX_CAUSE_CHARS
 from codeconvoy.schemas.topics import JOB_HEADER
-from codeconvoy.workers.program_digest import has_further_program
-from codeconvoy.workers.redact import Redact
-from codeconvoy.workers.relocation import FailedTry, Relocation, Suspicion
+from codeconvoy.workers.credentials.redact import Redact
+from codeconvoy.workers.machine.program_digest import has_further_program
+from codeconvoy.workers.machine.relocation import FailedTry, Relocation, Suspicion
 from codeconvoy.workers.runtime.engine.lanes import Delivery
 from codeconvoy.workers.runtime.engine.loans import Message, StepSucceeded, WorkerStatus
 from codeconvoy.workers.runtime.engine.sickness import Sickness

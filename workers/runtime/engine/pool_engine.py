@@ -13,8 +13,7 @@ from typing import Any
 
 from codeconvoy.schemas.errors import BusError
 from codeconvoy.schemas.topics import ORDINAL_HEADER
-from codeconvoy.workers.backoff import sleep_unless
-from codeconvoy.workers.redact import Redact
+from codeconvoy.workers.credentials.redact import Redact
 from codeconvoy.workers.runtime.bus.protocol import (
     Committed,
     Consumer,
@@ -39,6 +38,7 @@ from codeconvoy.workers.runtime.engine.sharing import Sharing
 from codeconvoy.workers.runtime.engine.sickness import Sickness
 from codeconvoy.workers.runtime.engine.stopped_partitions import Stops
 from codeconvoy.workers.runtime.engine.wakeup import woken_by
+from codeconvoy.workers.waiting.backoff import sleep_unless
 
 _GATHER_SECONDS = 0.2
 

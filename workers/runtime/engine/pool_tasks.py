@@ -15,9 +15,8 @@ from codeconvoy.schemas.errors import (
     Unavailable,
     Undecodable,
 )
-from codeconvoy.workers.backoff import pause_after
-from codeconvoy.workers.redact import Redact
-from codeconvoy.workers.relocation import relocatable
+from codeconvoy.workers.credentials.redact import Redact
+from codeconvoy.workers.machine.relocation import relocatable
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.runtime.bus.record_limits import check_limits
 from codeconvoy.workers.runtime.bus.tracing import carried, context_in
@@ -29,6 +28,7 @@ from codeconvoy.workers.runtime.engine.lanes import Assignment, Delivery, Lane, 
 from codeconvoy.workers.runtime.engine.peers import Peers
 from codeconvoy.workers.runtime.engine.starter import Starter
 from codeconvoy.workers.runtime.engine.stopped_partitions import Stops
+from codeconvoy.workers.waiting.backoff import pause_after
 
 logger = logging.getLogger(__name__)
 

@@ -17,8 +17,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.backoff import pause_after, sleep_unless
-from codeconvoy.workers.relocation import next_workers
+from codeconvoy.workers.machine.relocation import next_workers
 from codeconvoy.workers.runtime.bus.protocol import Record
 from codeconvoy.workers.runtime.bus.record_limits import key_bytes, key_text
 from codeconvoy.workers.runtime.engine.done_offsets import Offsets
@@ -36,6 +35,7 @@ from codeconvoy.workers.runtime.engine.loans import (
 )
 from codeconvoy.workers.runtime.engine.peers import Peers
 from codeconvoy.workers.runtime.engine.pool_tasks import PoolTasks
+from codeconvoy.workers.waiting.backoff import pause_after, sleep_unless
 
 logger = logging.getLogger(__name__)
 

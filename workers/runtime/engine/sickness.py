@@ -16,10 +16,10 @@ from typing import NamedTuple
 
 from cachetools import FIFOCache
 
-from codeconvoy.workers.backoff import pause_after
-from codeconvoy.workers.relocation import Suspicion
-from codeconvoy.workers.running_time import loop_time
+from codeconvoy.workers.machine.relocation import Suspicion
 from codeconvoy.workers.runtime.engine.crash_counts import At
+from codeconvoy.workers.waiting.backoff import pause_after
+from codeconvoy.workers.waiting.running_time import loop_time
 
 TEST_SECONDS = 15.0
 """The pause between two self-tests."""

@@ -9,7 +9,6 @@ from typing import Any
 from cachetools import LRUCache
 
 from codeconvoy.schemas.errors import BusError, ReadDenied, Unavailable
-from codeconvoy.workers.cancellation import run_together
 from codeconvoy.workers.runtime.bus.protocol import Bus
 from codeconvoy.workers.runtime.bus.ranges import read_range
 from codeconvoy.workers.runtime.engine.archive import (
@@ -20,6 +19,7 @@ from codeconvoy.workers.runtime.engine.archive import (
     replay,
 )
 from codeconvoy.workers.runtime.store.reads import Values, batches
+from codeconvoy.workers.waiting.cancellation import run_together
 
 CACHE_BYTES = 64 * 2**20
 FIELD_BYTES = 150

@@ -16,7 +16,7 @@ from redis.asyncio import Redis
 from redis.exceptions import RedisError
 
 from codeconvoy.schemas.text import decoding
-from codeconvoy.workers.backoff import pause_after
+from codeconvoy.workers.waiting.backoff import pause_after
 
 MAX_FIELDS = 256
 """The most fields in one message."""

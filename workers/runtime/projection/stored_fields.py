@@ -7,12 +7,12 @@ from dataclasses import dataclass, field, replace
 
 from codeconvoy.schemas.errors import ReadDenied, Unavailable
 from codeconvoy.schemas.topics import partition_of
-from codeconvoy.workers.backoff import poll
 from codeconvoy.workers.runtime.bus.protocol import Reader, TopicPartition
 from codeconvoy.workers.runtime.engine.archive import ARCHIVED, RESIDENT, ArchivedState, archived_in
 from codeconvoy.workers.runtime.projection.archive_reader import ArchiveReader
 from codeconvoy.workers.runtime.store.partition_state import LIVE, Loaded, StateStore, load_live_marks
 from codeconvoy.workers.runtime.store.reads import batches
+from codeconvoy.workers.waiting.backoff import poll
 
 WAIT_SECONDS = 30.0
 """How long a read waits for the projection to catch up."""

@@ -9,7 +9,11 @@ from urllib.parse import quote, unquote, urlsplit
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.parts.services import Services, ServiceSpec
-from codeconvoy.workers.operating_system import MYSQL_SOCKET_INSIDE, advise_installing, is_in_container
+from codeconvoy.workers.machine.operating_system import (
+    MYSQL_SOCKET_INSIDE,
+    advise_installing,
+    is_in_container,
+)
 
 MAX_SERVICES = 8
 MAX_SERVICE_CHARS = 8_000

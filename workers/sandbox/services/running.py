@@ -13,13 +13,13 @@ from codeconvoy.schemas.errors import ServiceFailed
 from codeconvoy.schemas.parts.services import Services
 from codeconvoy.schemas.text.excerpts import last_lines, without_colours
 from codeconvoy.schemas.text.exit_status import describe_status
-from codeconvoy.workers.backoff import pause_after
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.etc_files import ETC_FILES
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 from codeconvoy.workers.sandbox.services.ready_made import resolve, variables_of
 from codeconvoy.workers.sandbox.session import Session
 from codeconvoy.workers.sandbox.toolchains.shared_files import place_files
+from codeconvoy.workers.waiting.backoff import pause_after
 
 READY_SECONDS = 120.0
 WATCH_SECONDS = (2.0, 60.0)

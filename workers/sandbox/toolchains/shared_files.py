@@ -10,7 +10,7 @@ from pathlib import Path
 from codeconvoy.schemas.errors import SetupProblem
 from codeconvoy.schemas.events import Mode
 from codeconvoy.schemas.text.file_limits import read_limited
-from codeconvoy.workers.redact import is_random, spellings, url_secrets
+from codeconvoy.workers.credentials.redact import is_random, spellings, url_secrets
 
 SETTING = "CONVOY_SANDBOX_FILES"
 MAX_SHARED_BYTES = 256 * 1024

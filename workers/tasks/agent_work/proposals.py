@@ -14,10 +14,10 @@ from codeconvoy.schemas.results import Result, Reviewed
 from codeconvoy.schemas.tasks import ReviewWork, Task
 from codeconvoy.workers.agents.contract import Answer, Context, Edits, FileEdit, Plan, Vote
 from codeconvoy.workers.agents.validators import writable
+from codeconvoy.workers.credentials.redact import HOLDS_TOKEN, find_tokens
 from codeconvoy.workers.git.writing.commit_text import default_message
 from codeconvoy.workers.merge.object_store import file_entry, object_store
 from codeconvoy.workers.merge.validation.losses import is_repeated
-from codeconvoy.workers.redact import HOLDS_TOKEN, find_tokens
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.snapshots.update import FileChange
 

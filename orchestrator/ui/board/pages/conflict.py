@@ -25,11 +25,11 @@ from codeconvoy.orchestrator.views.needs_person.conflicts import (
 )
 from codeconvoy.schemas import ids
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.credentials.redact import Redact
 from codeconvoy.workers.merge.lines.text_merge import merge_text
 from codeconvoy.workers.merge.object_store import CONTEXT_LINES
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.three_way import Clash
-from codeconvoy.workers.redact import Redact
 
 MAX_EDITED_BYTES = 1_000_000
 START_AGAIN = "Nothing was resolved. Take a side, or choose “Start again”, which keeps your text to copy from"

@@ -28,8 +28,8 @@ from codeconvoy.schemas.job.work_kinds import kind_of
 from codeconvoy.schemas.parts.messages import UserMessage
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.text.excerpts import last_lines
+from codeconvoy.workers.credentials.redact import Redact
 from codeconvoy.workers.llm.prompt_store import EntryKind, TranscriptEntry
-from codeconvoy.workers.redact import Redact
 from codeconvoy.workers.runtime.projection.task_records import task_ids
 from codeconvoy.workers.tasks.command_outputs import read_log
 

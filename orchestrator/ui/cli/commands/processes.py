@@ -44,7 +44,7 @@ from codeconvoy.orchestrator.ui.cli.arguments import SupervisedOption
 from codeconvoy.orchestrator.ui.cli.common import not_empty
 from codeconvoy.schemas.job.state import GIT_ROLE, RUNNER_ROLE
 from codeconvoy.schemas.queues import split_queue
-from codeconvoy.workers.running_time import run_in_running_time
+from codeconvoy.workers.waiting.running_time import run_in_running_time
 
 NO_METRICS = -1
 THREADS = 6

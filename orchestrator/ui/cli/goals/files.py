@@ -15,7 +15,7 @@ from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.text.decoding import decode_text
 from codeconvoy.schemas.text.file_limits import MAX_GOAL_BYTES, MAX_JOB_BYTES, read_limited
 from codeconvoy.schemas.text.titles import FRONT_MATTER
-from codeconvoy.workers.operating_system import advise_on_missing_file
+from codeconvoy.workers.machine.operating_system import advise_on_missing_file
 
 STDIN = "-"
 _SUFFIXES = (".md", ".markdown", ".txt", ".rst", ".adoc")

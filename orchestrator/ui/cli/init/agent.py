@@ -21,10 +21,10 @@ from codeconvoy.schemas.job_facts import JobStatus
 from codeconvoy.schemas.job_spec import GivenSettings, JobSpec
 from codeconvoy.schemas.options.table import CHECK_SETTINGS
 from codeconvoy.schemas.parts.project_setup import ProjectSettings, ProjectSetup, SetupRequest
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR
 from codeconvoy.workers.git.source import open_source
 from codeconvoy.workers.job_projection.job_search import earlier_setup
 from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults
-from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.result.identity import RepositoryIdentity
 
 

@@ -40,8 +40,8 @@ from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.checks.snapshot_commands import SnapshotCommands
 from codeconvoy.workers.ecosystems.catalog import gather
 from codeconvoy.workers.ecosystems.repository import JoinedCommands, Project, find_splits, join_commands
+from codeconvoy.workers.machine.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults, render_defaults
-from codeconvoy.workers.run_program import NOT_STARTED_STATUSES
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.sandbox.services.ready_made import resolve
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree

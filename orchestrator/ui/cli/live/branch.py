@@ -14,7 +14,7 @@ from codeconvoy.orchestrator.views.results.summary import summarize_result
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.job.life_cycle.preflight import needs_confirmation
 from codeconvoy.schemas.job.state import JobState
-from codeconvoy.workers.backoff import sleep_unless
+from codeconvoy.workers.waiting.backoff import sleep_unless
 
 BUSY_SECONDS = 1.0
 IDLE_SECONDS = 3.0

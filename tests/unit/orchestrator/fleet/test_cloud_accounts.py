@@ -13,12 +13,12 @@ from codeconvoy.orchestrator.fleet.announcing import presence_of
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.workers.coding.programs import codex_accounts
 from codeconvoy.workers.coding.programs.program import model_of
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR
 from codeconvoy.workers.llm.clouds import credentials
 from codeconvoy.workers.llm.prices import budget_price
 from codeconvoy.workers.llm.provider import CallFailed, Failure
 from codeconvoy.workers.llm.providers.server_auth import ServerAuth
 from codeconvoy.workers.llm.usage import Tokens
-from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.roles.factory import agent_access, check_declared
 from codeconvoy.workers.roles.start_check import check_models
 from tests.support.models.accounts import called, reached

@@ -26,7 +26,7 @@ from codeconvoy.orchestrator.fleet.settings import load_settings
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.roles import NextProvider, Role, RoleKind
 from codeconvoy.schemas.topics import Topics
-from codeconvoy.workers.redact import MARK
+from codeconvoy.workers.credentials.redact import MARK
 from tests.support.fakes.bus import MemoryBus
 
 THERE = Connection(kafka="k:1", redis="redis://r:1/0", prefix="p", partitions=4, embedded=True)

@@ -5,8 +5,8 @@ import pytest
 from codeconvoy.schemas.text.exit_status import describe_status
 from codeconvoy.workers.coding.turns.failures import failure_of
 from codeconvoy.workers.coding.turns.turn import Ended, Progress
+from codeconvoy.workers.machine.run_program import ProgramFailed, run_program
 from codeconvoy.workers.presets.presets import presets
-from codeconvoy.workers.run_program import ProgramFailed, run_program
 from tests.support.waits import WAIT_SECONDS
 
 KILLED = "exit status 137 (killed by SIGKILL, perhaps for lack of memory)"

@@ -16,7 +16,7 @@ from codeconvoy.workers.checkouts.collecting import TOO_LARGE, Collected
 from codeconvoy.workers.coding.programs.printed_events import Progress
 from codeconvoy.workers.coding.rounds.judgement import objection_to
 from codeconvoy.workers.coding.turns.turn import Ended
-from codeconvoy.workers.redact import HOLDS_TOKEN
+from codeconvoy.workers.credentials.redact import HOLDS_TOKEN
 from codeconvoy.workers.sandbox.content_file import ContentFile
 from codeconvoy.workers.snapshots.update import FileChange
 from tests.support.agents import contexts

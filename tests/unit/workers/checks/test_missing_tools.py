@@ -4,7 +4,7 @@ import pytest
 
 from codeconvoy.schemas.errors import Relocated
 from codeconvoy.workers.checks.missing_tools import suspect_tools
-from codeconvoy.workers.relocation import QUICK_SECONDS, FailedTry, Relocation, relocatable
+from codeconvoy.workers.machine.relocation import QUICK_SECONDS, FailedTry, Relocation, relocatable
 
 
 def test_a_slow_task_that_cannot_start_on_two_workers_moves_to_one_with_more_programs():

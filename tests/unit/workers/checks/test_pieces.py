@@ -15,8 +15,8 @@ from codeconvoy.workers.checks.runs.running import RunningCommands
 from codeconvoy.workers.checks.runs.shards import Cost, RunnerRoom, Shard
 from codeconvoy.workers.checks.runs.trust import USERS_COMMAND
 from codeconvoy.workers.checks.spread import CheckCommand, NoOutcome, Split, Spread
-from codeconvoy.workers.running_time import loop_time
 from codeconvoy.workers.sandbox.command_log import CommandLog
+from codeconvoy.workers.waiting.running_time import loop_time
 from tests.simulation.pool_runner import MemoryCores, MemoryTree
 from tests.support.models.scripted_provider import virtually
 from tests.support.worlds.gate_world import report_of

@@ -24,7 +24,7 @@ from codeconvoy.workers.coding.rounds.editing import EditRound
 from codeconvoy.workers.coding.turns.run_reporter import RunReporter
 from codeconvoy.workers.coding.turns.turn import MAX_LOOK_SECONDS
 from codeconvoy.workers.consumers.projector import ResultIndex
-from codeconvoy.workers.redact import PATTERN_REDACTOR
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR
 from codeconvoy.workers.runtime.projection import draft_parts
 from codeconvoy.workers.runtime.projection.draft_parts import join_draft
 from codeconvoy.workers.runtime.projection.fields import Stored

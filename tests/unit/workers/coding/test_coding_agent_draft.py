@@ -21,8 +21,8 @@ from codeconvoy.workers.coding.rounds import drafts
 from codeconvoy.workers.coding.rounds.editing import EditRound
 from codeconvoy.workers.coding.turns.agent_conversation import MAX_SESSION_BYTES
 from codeconvoy.workers.coding.turns.agent_run import AgentRun
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR
 from codeconvoy.workers.presets.presets import presets
-from codeconvoy.workers.redact import PATTERN_REDACTOR
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.runtime.projection.draft_parts import join_draft
 from codeconvoy.workers.tasks.proposal_writer import ProposalWriter

@@ -12,7 +12,7 @@ from codeconvoy.schemas.parts.votes import HeldProposal
 from codeconvoy.schemas.tasks import AddTestsWork, EditWork
 from codeconvoy.workers.checks.hooks.runner import HookRunner
 from codeconvoy.workers.coding.rounds.agent_setup import AgentRuns
-from codeconvoy.workers.relocation import Relocation, relocatable
+from codeconvoy.workers.machine.relocation import Relocation, relocatable
 from tests.support.worlds.task_world import a_task
 
 TESTS = AddTestsWork(held=HeldProposal(proposal=0, snapshot=0), writes=(), test_directory="")

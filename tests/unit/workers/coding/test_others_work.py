@@ -20,7 +20,7 @@ from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.checks.hooks.runner import HookResult
 from codeconvoy.workers.coding.rounds.agent_hooks import AgentHooks
 from codeconvoy.workers.coding.rounds.drafts import _carried_draft
-from codeconvoy.workers.redact import PATTERN_REDACTOR
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR
 from codeconvoy.workers.snapshots.update import FileChange
 from tests.support.agents.agent_rounds import Agent, follow
 from tests.support.extended import sampled

@@ -11,7 +11,7 @@ from codeconvoy.schemas.proposals import IGNORED, Terms
 from codeconvoy.schemas.tasks import EditWork
 from codeconvoy.workers.checkouts.ignored_work import MAX_FOLDER_ENTRIES
 from codeconvoy.workers.coding.rounds import unseen_files
-from codeconvoy.workers.redact import PATTERN_REDACTOR
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR
 from tests.support.agents.agent_rounds import Agent
 from tests.support.samples.git_repos import git
 from tests.support.worlds.checkout_world import as_agent

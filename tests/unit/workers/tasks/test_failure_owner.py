@@ -22,7 +22,7 @@ from codeconvoy.schemas.tasks import EditWork, ImportWork
 from codeconvoy.workers.consumers.git_worker import executor
 from codeconvoy.workers.forge.api import ForgeRefusal
 from codeconvoy.workers.git.remote.allowed import AllowedPlaces
-from codeconvoy.workers.relocation import FailedTry, Relocation, relocatable
+from codeconvoy.workers.machine.relocation import FailedTry, Relocation, relocatable
 from codeconvoy.workers.tasks.task_handler import TaskHandler
 from tests.support.models.scripted_provider import virtually
 from tests.support.worlds.task_world import JsonCodec, TaskWorld, a_task, task_record

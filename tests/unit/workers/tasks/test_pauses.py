@@ -11,8 +11,8 @@ from codeconvoy.schemas.errors import AgentError, DiskFull, Exhausted, Unavailab
 from codeconvoy.schemas.job_facts import WorkPaused
 from codeconvoy.schemas.proposals import Void
 from codeconvoy.schemas.tasks import EditWork, PublishWork
-from codeconvoy.workers import disk_space
 from codeconvoy.workers.llm.safeguards.usage_limit import UsageLimitReached
+from codeconvoy.workers.machine import disk_space
 from codeconvoy.workers.tasks import pauses
 from codeconvoy.workers.tasks.run_while import run_while
 from tests.support.models.scripted_provider import clock, virtually

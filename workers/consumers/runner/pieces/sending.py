@@ -31,10 +31,10 @@ from codeconvoy.workers.consumers.runner.pieces.messages import (
     QueuedEdit,
 )
 from codeconvoy.workers.consumers.runner.trial_merges import MergedHeads
-from codeconvoy.workers.running_time import loop_time
 from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.waiting.running_time import loop_time
 
 MAX_FAULTS = 2
 """A runner that spoils this many pieces of a workspace in a row gets no more. One may be a flaky test."""

@@ -29,14 +29,14 @@ from codeconvoy.workers.consumers.runner.pieces.messages import (
     PieceRecords,
 )
 from codeconvoy.workers.consumers.runner.trial_merges import MergedHeads, read_trial_merge
+from codeconvoy.workers.credentials.redact import Redact
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.redact import Redact
-from codeconvoy.workers.running_time import loop_time
 from codeconvoy.workers.runtime.engine.handler import OUTAGE_ERRORS
 from codeconvoy.workers.runtime.projection.protocol import Workspaces
 from codeconvoy.workers.sandbox.command_log import CommandLog
 from codeconvoy.workers.snapshots.snapshots import Snapshots, SnapshotTree
 from codeconvoy.workers.snapshots.update import FileChange, with_edits
+from codeconvoy.workers.waiting.running_time import loop_time
 
 RENEW_SECONDS = 1.0
 READ_SECONDS = 300.0

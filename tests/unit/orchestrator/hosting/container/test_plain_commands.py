@@ -19,7 +19,7 @@ from codeconvoy.orchestrator.hosting.container.choice import (
 from codeconvoy.orchestrator.hosting.container.plain_commands import reaches_container
 from codeconvoy.orchestrator.ui.cli.forwarding import is_for_clone
 from codeconvoy.schemas.proposals import AgentSession
-from codeconvoy.workers import operating_system
+from codeconvoy.workers.machine import operating_system
 
 
 @pytest.fixture

@@ -16,10 +16,10 @@ from codeconvoy.orchestrator.ui.board.pages.conflict import edited_content
 from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.views.needs_person.conflict_sides import LoadedConflict
 from codeconvoy.schemas.errors import BadInput
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.merge.object_store import file_entry
 from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.three_way import Clash, MergedTree
-from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor
 from codeconvoy.workers.runtime.projection.protocol import SeenFile
 from codeconvoy.workers.tasks.held_proposals import compare_files
 

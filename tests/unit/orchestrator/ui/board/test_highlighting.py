@@ -6,7 +6,7 @@ import pytest
 
 from codeconvoy.orchestrator.ui.board.diffs import file_diff, fold_diffs
 from codeconvoy.orchestrator.ui.board.rendering import MAX_RENDERED_CHARS, render_markdown
-from codeconvoy.workers.redact import PATTERN_REDACTOR
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR
 
 
 class Parsed(HTMLParser):

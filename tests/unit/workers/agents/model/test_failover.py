@@ -28,7 +28,7 @@ from codeconvoy.workers.llm.safeguards.chain import Chain, Switch
 from codeconvoy.workers.llm.safeguards.rate_limit import LimitedProvider, LineState, Rates
 from codeconvoy.workers.llm.safeguards.retry import ATTEMPTS, RetryingProvider
 from codeconvoy.workers.llm.safeguards.shared_state import LocalAtomicMap
-from codeconvoy.workers.relocation import FailedTry, Relocation, relocatable
+from codeconvoy.workers.machine.relocation import FailedTry, Relocation, relocatable
 from tests.support.agents import contexts
 from tests.support.models.model_replies import BAD, FILLED, GOOD, MERGED, OUTSIDE, WANTED
 from tests.support.models.scripted_provider import clock, virtually

@@ -8,8 +8,8 @@ from codeconvoy.schemas.errors import Relocated, UnreadableFinder
 from codeconvoy.schemas.parts.campaign_records import Finder, Quota
 from codeconvoy.schemas.parts.problems import Problem
 from codeconvoy.workers.consumers.gate.quotas import QuotaRule, written_lines
-from codeconvoy.workers.redact import PATTERN_REDACTOR
-from codeconvoy.workers.relocation import Relocation, relocatable
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR
+from codeconvoy.workers.machine.relocation import Relocation, relocatable
 from tests.support.worlds.campaign_world import census_of
 from tests.support.worlds.gate_world import GateWorld
 from tests.support.worlds.preparing import Project

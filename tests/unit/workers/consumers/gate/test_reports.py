@@ -19,7 +19,7 @@ from codeconvoy.workers.consumers.gate.checker import SandboxChecker
 from codeconvoy.workers.consumers.gate.gate import Gate
 from codeconvoy.workers.consumers.gate.recorded_checks import RecordedChecks
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.relocation import Relocation, relocatable
+from codeconvoy.workers.machine.relocation import Relocation, relocatable
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from codeconvoy.workers.tasks.command_outputs import CommandOutputs, read_log, read_output
 from tests.support.samples.git_repos import git, repository

@@ -7,7 +7,7 @@ import pytest
 from codeconvoy.schemas.errors import Relocated
 from codeconvoy.schemas.parts.gate_records import CheckOutcome
 from codeconvoy.workers.consumers.gate.evidence import CheckRun
-from codeconvoy.workers.relocation import FailedTry, Relocation, relocatable
+from codeconvoy.workers.machine.relocation import FailedTry, Relocation, relocatable
 from codeconvoy.workers.result.last_check import Control
 from tests.support.worlds.gate_world import GateWorld
 

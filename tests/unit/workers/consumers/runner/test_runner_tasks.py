@@ -16,7 +16,7 @@ from codeconvoy.workers.checks.runs.preparation import Preparations
 from codeconvoy.workers.consumers.runner.executor import RunnerTasks
 from codeconvoy.workers.consumers.runner.sandbox_tasks import SandboxTasks
 from codeconvoy.workers.git.file_reader import FileReader
-from codeconvoy.workers.relocation import Relocation, relocatable
+from codeconvoy.workers.machine.relocation import Relocation, relocatable
 from tests.support.samples.git_repos import repository
 from tests.support.worlds.git_world import GitWorld
 from tests.support.worlds.task_world import a_task

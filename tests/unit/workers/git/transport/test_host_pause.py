@@ -10,7 +10,7 @@ from codeconvoy.workers.git.transport import command
 from codeconvoy.workers.git.transport.host_pause import HostPause
 from codeconvoy.workers.git.transport.remote_refs import remote_refs
 from codeconvoy.workers.git.transport.routes import Route
-from codeconvoy.workers.run_program import ProgramTimeout
+from codeconvoy.workers.machine.run_program import ProgramTimeout
 
 
 def is_admitted(pause, host):

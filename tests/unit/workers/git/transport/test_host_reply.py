@@ -8,13 +8,13 @@ from threading import Event, Thread
 import pytest
 
 from codeconvoy.schemas.errors import DoubtfulRefusal, NoAccess, NoAnswer
-from codeconvoy.workers import run_program
 from codeconvoy.workers.git.remote.push import push, push_arguments
 from codeconvoy.workers.git.remote.transfer import GitServer
 from codeconvoy.workers.git.source import open_source, remote_refs_of
 from codeconvoy.workers.git.transport import silence
 from codeconvoy.workers.git.transport.command import GitFailed, git
 from codeconvoy.workers.git.transport.host_reply import HostReply
+from codeconvoy.workers.machine import run_program
 from tests.support.samples.git_repos import repository
 from tests.support.waits import WAIT_SECONDS
 

@@ -16,13 +16,13 @@ from codeconvoy.schemas.job_spec import PullRequestSpec
 from codeconvoy.schemas.parts.findings import CheckFinding, FindingKind
 from codeconvoy.schemas.proposals import Void
 from codeconvoy.schemas.tasks import PublishWork
-from codeconvoy.workers import disk_space
 from codeconvoy.workers.consumers.git_worker import publish_changes
 from codeconvoy.workers.git import source
 from codeconvoy.workers.git.file_reader import FileReader
 from codeconvoy.workers.git.source import Remote
 from codeconvoy.workers.git.trailers import MAX_SUBJECT, Trailers, message, parse, with_digest
 from codeconvoy.workers.git.writing.publish import check_branch, move_branch
+from codeconvoy.workers.machine import disk_space
 from codeconvoy.workers.snapshots.snapshots import Snapshots
 from tests.support.samples.git_repos import commit, git, repository, tree_of
 from tests.support.worlds.git_world import GitWorld

@@ -9,7 +9,7 @@ import pytest
 from codeconvoy.schemas.errors import Outage
 from codeconvoy.workers.llm.provider import CallFailed, Failure
 from codeconvoy.workers.llm.proxy.call_retries import WAIT_SECONDS, Waits
-from codeconvoy.workers.relocation import Relocation, relocatable
+from codeconvoy.workers.machine.relocation import Relocation, relocatable
 from tests.support.models.scripted_provider import clock, request, virtually
 
 

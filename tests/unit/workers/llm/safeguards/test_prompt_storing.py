@@ -8,6 +8,7 @@ import pytest
 from prometheus_client import CollectorRegistry
 
 from codeconvoy.schemas.errors import Unavailable
+from codeconvoy.workers.credentials.redact import MARK, Redactor
 from codeconvoy.workers.llm.metrics import ModelMetrics
 from codeconvoy.workers.llm.provider import (
     Call,
@@ -24,7 +25,6 @@ from codeconvoy.workers.llm.safeguards.prompt_storing import AT_ONCE, CLOSE_SECO
 from codeconvoy.workers.llm.safeguards.recorded_replies import RecordedProvider
 from codeconvoy.workers.llm.safeguards.redacting import RedactingProvider
 from codeconvoy.workers.llm.safeguards.retry import RetryingProvider
-from codeconvoy.workers.redact import MARK, Redactor
 from tests.support.fakes.prompts import MemoryPrompts
 from tests.support.models.llm_server import ModelServer
 from tests.support.models.llm_shapes import Said

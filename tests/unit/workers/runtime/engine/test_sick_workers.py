@@ -8,8 +8,8 @@ import pytest
 from codeconvoy.schemas.errors import Outage
 from codeconvoy.schemas.topics import JOB_HEADER
 from codeconvoy.workers.checks.missing_tools import suspect_tools
-from codeconvoy.workers.program_digest import digest_names
-from codeconvoy.workers.relocation import note_success, suspect_worker
+from codeconvoy.workers.machine.program_digest import digest_names
+from codeconvoy.workers.machine.relocation import note_success, suspect_worker
 from codeconvoy.workers.runtime.bus.protocol import Outgoing
 from codeconvoy.workers.runtime.engine.handler import PoolLimits
 from codeconvoy.workers.runtime.engine.health import Health

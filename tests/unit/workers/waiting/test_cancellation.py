@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from codeconvoy.workers.cancellation import run_together
+from codeconvoy.workers.waiting.cancellation import run_together
 
 
 def test_results_keep_the_order_of_their_coroutines() -> None:

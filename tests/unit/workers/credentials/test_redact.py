@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from codeconvoy.orchestrator.fleet.logs import Discreet
-from codeconvoy.workers.redact import MARK, PATTERN_REDACTOR, Redactor, url_secrets
+from codeconvoy.workers.credentials.redact import MARK, PATTERN_REDACTOR, Redactor, url_secrets
 
 HEX = "d41d8cd98f00b204e9800998ecf8427e"
 KEY = "-----BEGIN RSA PRIVATE KEY-----\nMIIEowIBAAKCAQEAx1\nq83/Zb+Q==\n-----END RSA PRIVATE KEY-----"

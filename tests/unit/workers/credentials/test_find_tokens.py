@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.workers.redact import find_tokens
+from codeconvoy.workers.credentials.redact import find_tokens
 
 RANDOM = "Zk3q9XbW7tLm2VpR" * 3
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from tempfile import TemporaryFile
 
 from codeconvoy.schemas.errors import ConvoyError, DiskFull, Exhausted
-from codeconvoy.workers.relocation import WHOLE_TASK, suspect_worker
+from codeconvoy.workers.machine.relocation import WHOLE_TASK, suspect_worker
 
 RESERVE_BYTES = 500 * 10**6
 """The bytes reserved for the broker and for running tasks. With fewer free, no new agent starts."""

@@ -11,8 +11,8 @@ from pathlib import Path
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.text.excerpts import last_words
 from codeconvoy.schemas.text.exit_status import describe_status
-from codeconvoy.workers.redact import PATTERN_REDACTOR, Redactor, add_secret
-from codeconvoy.workers.run_program import ProgramTimeout, run_program
+from codeconvoy.workers.credentials.redact import PATTERN_REDACTOR, Redactor, add_secret
+from codeconvoy.workers.machine.run_program import ProgramTimeout, run_program
 
 CACHE_SECONDS = 300.0
 """How long a command's token is used. Claude Code keeps that of `apiKeyHelper` for as long."""

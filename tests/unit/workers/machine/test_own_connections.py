@@ -7,7 +7,7 @@ import struct
 
 import pytest
 
-from codeconvoy.workers.own_connections import is_own_connection
+from codeconvoy.workers.machine.own_connections import is_own_connection
 from codeconvoy.workers.sandbox.forwarding import Forwarding
 from codeconvoy.workers.sandbox.limits import Limits
 from codeconvoy.workers.sandbox.policy import SandboxPolicy

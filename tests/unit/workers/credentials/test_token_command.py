@@ -4,8 +4,13 @@ from pathlib import Path
 import pytest
 
 from codeconvoy.schemas.errors import Unavailable
-from codeconvoy.workers.redact import MARK, Redactor
-from codeconvoy.workers.token_command import FAILURE_SECONDS, RenewedToken, command_token, run_token_command
+from codeconvoy.workers.credentials.redact import MARK, Redactor
+from codeconvoy.workers.credentials.token_command import (
+    FAILURE_SECONDS,
+    RenewedToken,
+    command_token,
+    run_token_command,
+)
 
 
 def counting(tmp_path: Path) -> str:

@@ -7,7 +7,12 @@ import select
 
 import pytest
 
-from codeconvoy.workers.run_program import ProgramFailed, ProgramTimeout, run_program, run_program_async
+from codeconvoy.workers.machine.run_program import (
+    ProgramFailed,
+    ProgramTimeout,
+    run_program,
+    run_program_async,
+)
 from tests.support.pages import ROOT
 from tests.support.waits import WAIT_SECONDS
 
@@ -68,7 +73,7 @@ def test_no_other_module_runs_a_program_to_its_end():
 
 
 def test_a_watched_program_that_reads_late_gets_all_of_its_input(tmp_path, monkeypatch):
-    monkeypatch.setattr("codeconvoy.workers.run_program.WATCH_SECONDS", 0.01)
+    monkeypatch.setattr("codeconvoy.workers.machine.run_program.WATCH_SECONDS", 0.01)
     watched = tmp_path / "watched"
     argv = ["/bin/sh", "-c", 'until [ -e "$0" ]; do sleep 0.01; done; wc -c', watched]
     done = run_program(argv, WAIT_SECONDS, given=bytes(2_000_000), watch=lambda pid: watched.touch())

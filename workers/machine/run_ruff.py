@@ -5,7 +5,7 @@ The errors are those of `run_program`. If ruff is not installed, the error is a 
 
 import ruff  # type: ignore[import-untyped]
 
-from codeconvoy.workers.run_program import ProgramResult, run_program, run_program_async
+from codeconvoy.workers.machine.run_program import ProgramResult, run_program, run_program_async
 
 RUFF_SECONDS = 30.0
 """The default timeout. A file of 5,000 lines takes 20 ms."""

@@ -2,7 +2,7 @@
 
 import os
 
-from codeconvoy.workers.program_digest import digest_folders, digest_names, has_further_program
+from codeconvoy.workers.machine.program_digest import digest_folders, digest_names, has_further_program
 
 
 def test_only_the_worker_with_one_more_program_has_a_further_one():

@@ -2,7 +2,7 @@
 
 import pytest
 
-from codeconvoy.workers.backoff import until_tick
+from codeconvoy.workers.waiting.backoff import until_tick
 
 
 @pytest.mark.parametrize(("now", "wakes"), [(7.0, 8), (7.02, 8), (6.999, 8), (7.49, 8), (7.5, 9)])

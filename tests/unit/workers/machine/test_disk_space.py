@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from codeconvoy.workers.disk_space import (
+from codeconvoy.workers.machine.disk_space import (
     find_full_disk,
     ignoring_full_disk,
     is_reserve_used_up,

@@ -3,8 +3,8 @@
 import asyncio
 from functools import partial
 
-from codeconvoy.workers.running_time import MAX_STEP_SECONDS, TICK_SECONDS, RunningTimeLoop
 from codeconvoy.workers.runtime.engine.handler import PoolLimits
+from codeconvoy.workers.waiting.running_time import MAX_STEP_SECONDS, TICK_SECONDS, RunningTimeLoop
 
 
 def test_a_time_limit_outlasts_a_stop_and_ends_after_its_running_time():

@@ -1,0 +1,1 @@
+"""Renews tokens, chooses the certificates to trust, and removes secrets from output."""

@@ -189,7 +189,7 @@ class MapBuilder[V]:
         return self.frozen().values()
 
 
-_Node = tuple[int, tuple[int, str], "_Node | None", "_Node | None"]
+type _Node = tuple[int, tuple[int, str], _Node | None, _Node | None]
 """A node of a leftist heap: rank, item, left and right."""
 
 

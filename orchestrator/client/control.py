@@ -64,7 +64,7 @@ from codeconvoy.schemas.job_spec import JobSpec
 from codeconvoy.workers.forge.user_directory import working_in
 from codeconvoy.workers.git.remote.partial_clones import open_with_files
 
-Steer = Callable[[Steering], Awaitable[Continuation]]
+type Steer = Callable[[Steering], Awaitable[Continuation]]
 
 
 @dataclass(frozen=True, slots=True)

@@ -58,7 +58,7 @@ from codeconvoy.workers.project_settings.defaults import FILE_NAME, JobDefaults,
 from codeconvoy.workers.sandbox.command_log import CommandLog
 
 _READ_AT_ONCE = 4
-_Planned = Preview | Unreachable | str
+type _Planned = Preview | Unreachable | str
 """A target's job, or why it has none."""
 
 

@@ -32,7 +32,7 @@ from codeconvoy.workers.tasks.proposal_writer import wait_for
 START_SECONDS = 5.0
 """How long to wait for a git worker that is starting, or reconnecting to Redis."""
 
-Ask = Callable[[Sequence[str], ReachQuestion], Sequence[ReachAnswer]]
+type Ask = Callable[[Sequence[str], ReachQuestion], Sequence[ReachAnswer]]
 """Puts a question to the workers of some roles."""
 
 

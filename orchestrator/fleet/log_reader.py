@@ -20,7 +20,7 @@ from codeconvoy.workers.runtime.bus.protocol import Reader, Record, TopicPartiti
 from codeconvoy.workers.runtime.bus.ranges import Progress, ignore_progress, read_range
 from codeconvoy.workers.runtime.bus.records import decoded
 
-Skipped = Callable[[], Awaitable[Collection[tuple[str, int, int]]]]
+type Skipped = Callable[[], Awaitable[Collection[tuple[str, int, int]]]]
 """Returns every (topic, partition, offset) that an operator has skipped."""
 
 

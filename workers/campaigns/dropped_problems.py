@@ -13,7 +13,7 @@ from codeconvoy.workers.campaigns.printed_paths import PrintedPaths
 from codeconvoy.workers.campaigns.sections import split_output
 from codeconvoy.workers.campaigns.text_formats import read_resolvable
 
-Dropped = Mapping[str, frozenset[str]]
+type Dropped = Mapping[str, frozenset[str]]
 """The dropped messages about each file."""
 
 _SYNTAX_WORD = re.compile(r"\bsyntax(?:error)?\b|\bpars(?:e|ing|eerror)\b", re.IGNORECASE)

@@ -23,7 +23,7 @@ from codeconvoy.workers.merge.languages.parsing import parse
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 from codeconvoy.workers.source_code.python_tree import NOT_PYTHON, python_tree
 
-Count = Callable[[SnapshotTree], Awaitable[Census | UnreadableFinder]]
+type Count = Callable[[SnapshotTree], Awaitable[Census | UnreadableFinder]]
 
 SYNTAX_ERROR = b")(}{\n"
 

@@ -11,7 +11,7 @@ from codeconvoy.schemas.errors import UnreadableFinder
 from codeconvoy.schemas.text.excerpts import first_names
 from codeconvoy.workers.ecosystems import node_output
 
-Resolve = Callable[[str], str]
+type Resolve = Callable[[str], str]
 """Returns the file of the repository that a printed path names; empty if there is none."""
 
 FILE_NAME = re.compile(r"[^\s:'\"(]*\.[A-Za-z]\w{0,9}")

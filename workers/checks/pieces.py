@@ -43,7 +43,7 @@ LOOK_SECONDS = 0.25
 """The interval at which a waiting piece looks for a place."""
 _HERE = ""
 
-RunHere = Callable[[Shard, CommandLog, bool], Awaitable[CommandOutcome]]
+type RunHere = Callable[[Shard, CommandLog, bool], Awaitable[CommandOutcome]]
 """Runs a shard on this machine. If the last argument is False, the shard has no place, and needs a core."""
 
 

@@ -33,7 +33,7 @@ _RANDOM_CHARS = 12
 _RANDOM_BITS = 3.0
 """The minimum Shannon entropy of a value that counts as random, in bits per character."""
 
-Redact = Callable[[str], str]
+type Redact = Callable[[str], str]
 """A function that returns a text without its secrets."""
 
 _PLACEHOLDER = re.compile(r"[{$<%*\[]")

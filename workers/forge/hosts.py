@@ -38,7 +38,7 @@ _TOKEN = re.compile(r"[!-~]+")
 
 logger = logging.getLogger(__name__)
 
-HostName = Callable[[str], str]
+type HostName = Callable[[str], str]
 """Returns the host that ssh connects to for `[user@]host`."""
 
 

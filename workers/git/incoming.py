@@ -13,7 +13,7 @@ from codeconvoy.workers.git.trailers import of_commit, short_task
 from codeconvoy.workers.git.trees import changed_files
 from codeconvoy.workers.runtime.projection.protocol import Change
 
-Differences = Mapping[str, tuple[Entry | None, Entry | None]]
+type Differences = Mapping[str, tuple[Entry | None, Entry | None]]
 """Entries before and after, by path."""
 
 

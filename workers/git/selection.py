@@ -27,7 +27,7 @@ MAX_SKIPPED = 100
 """The most skipped files that a selection lists."""
 _REMEDY = "Leave it out"
 
-Read = Callable[[str], bytes]
+type Read = Callable[[str], bytes]
 """Reads a file by its path. Raises Unfit if it can't be edited for its content."""
 
 

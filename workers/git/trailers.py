@@ -62,10 +62,10 @@ _KEYS = {
 }
 """The long trailers, by the fields of `Trailers`."""
 
-NamedChange = tuple[str, int | None]
+type NamedChange = tuple[str, int | None]
 """The short id of a task, with the number of its change; None stands for all of them."""
 
-Included = tuple[tuple[int, tuple[int, ...]], ...]
+type Included = tuple[tuple[int, tuple[int, ...]], ...]
 """Numbers of changes, each with those of the changes that it carries. Written as `3,4=1+2`."""
 
 

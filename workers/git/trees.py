@@ -11,7 +11,7 @@ from pygit2.enums import DiffOption, FileMode
 from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.workers.merge.object_store import ENTRY_MODES
 
-Files = Mapping[str, Entry]
+type Files = Mapping[str, Entry]
 """Entries by path: of a commit, or of a workspace after a change."""
 
 MAX_TREE_FILES = 200_000

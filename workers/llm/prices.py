@@ -108,7 +108,7 @@ class ListPrice:
         return Decimal(self.listed.calc_price(Usage(**usage))["total_price"])
 
 
-Price = OwnPrice | ListPrice
+type Price = OwnPrice | ListPrice
 
 
 def check_prices(role: Role) -> None:

@@ -27,7 +27,7 @@ MAX_WORKERS = 3
 QUICK_SECONDS = 10.0
 """A third worker is tried only if the task has failed on the first within this time."""
 
-SelfTest = Callable[[], Awaitable[bool]]
+type SelfTest = Callable[[], Awaitable[bool]]
 """Repeats a failed step without any cost or effect for its job, and returns whether it succeeds."""
 
 

@@ -15,7 +15,7 @@ lazy from tempfile import TemporaryFile
 
 from codeconvoy.schemas.text.exit_status import describe_status
 
-Argv = Sequence[str | os.PathLike[str]]
+type Argv = Sequence[str | os.PathLike[str]]
 NOT_STARTED_STATUSES = (126, 127)
 """The exit statuses of a shell or a loader that can't execute a program."""
 _CLEAN_UP_SECONDS = 5.0

@@ -36,7 +36,7 @@ _CALL = re.compile(
 _CONSTRUCTORS = ("__init__", "constructor", "initialize", "__construct")
 _FIELD = re.compile(rb"(?:self\.|\$?this(?:\.|->)|@)\w+\s*(?::[^=\n]+)?=(?!=)")
 
-IsRename = Callable[[bytes, bytes], bool]
+type IsRename = Callable[[bytes, bytes], bool]
 """Returns whether an old name has become a new one, judged by all files of the change."""
 
 

@@ -26,7 +26,7 @@ CONTEXT_LINES = 3
 """The unchanged lines around each change of a patch, as in git."""
 ENTRY_MODES = {number: mode for mode, number in GIT_MODES.items()}
 
-Tree = Mapping[str, Entry]
+type Tree = Mapping[str, Entry]
 """Files by path."""
 
 

@@ -28,7 +28,7 @@ from codeconvoy.workers.sandbox.services.ready_made import service_problems
 FILE_NAME = SETTINGS_FILE
 _REMEDY = "Correct it, or replace it: convoy init --force"
 
-Comments = Mapping[str, Sequence[str]]
+type Comments = Mapping[str, Sequence[str]]
 """The lines of comments, by the dotted key of their setting."""
 
 

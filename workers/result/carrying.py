@@ -14,7 +14,7 @@ from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.resets import Originals, taken_out, underlying_changes
 from codeconvoy.workers.runtime.projection.protocol import Change
 
-FileOfChange = tuple[str, int, str]
+type FileOfChange = tuple[str, int, str]
 """A workspace, the number of one of its changes, and a path."""
 
 

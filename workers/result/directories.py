@@ -17,7 +17,7 @@ from codeconvoy.workers.git.renamed_folders import present_folder
 from codeconvoy.workers.project_settings.choice import directory_check
 from codeconvoy.workers.project_settings.files import SettingsFiles
 
-JobsByDirectory = dict[str, tuple[JobState, JobSpec]]
+type JobsByDirectory = dict[str, tuple[JobState, JobSpec]]
 
 
 def latest_by_directory(jobs: Iterable[JobState]) -> JobsByDirectory:

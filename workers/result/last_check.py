@@ -12,7 +12,7 @@ from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 from codeconvoy.workers.checks.runs.passes import Reuse
 from codeconvoy.workers.result.verdict import ResultRun, judge_result
 
-RunCheck = Callable[[float, Reuse], Awaitable[CommandOutcome]]
+type RunCheck = Callable[[float, Reuse], Awaitable[CommandOutcome]]
 """Runs the whole check once, within some seconds."""
 
 
@@ -24,7 +24,7 @@ class Control(NamedTuple):
     has_passed: bool
 
 
-ReadControl = Callable[[], Awaitable[Control]]
+type ReadControl = Callable[[], Awaitable[Control]]
 
 
 async def run_last_check(

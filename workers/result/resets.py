@@ -23,7 +23,7 @@ from codeconvoy.schemas import ids
 from codeconvoy.schemas.workspace.state import Base
 from codeconvoy.workers.runtime.projection.protocol import Change
 
-Originals = Mapping[int, tuple[int, ...]]
+type Originals = Mapping[int, tuple[int, ...]]
 """The numbers of the changes that each copy carries, by the number of the copy."""
 _RESET = "reset-"
 

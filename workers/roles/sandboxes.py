@@ -8,7 +8,7 @@ from codeconvoy.workers.roles.toolchains import CurrentToolchains
 from codeconvoy.workers.roles.worker_settings import WorkerSettings
 from codeconvoy.workers.sandbox.policy import SandboxPolicy
 
-FindPolicy = Callable[[WorkerSettings], SandboxPolicy]
+type FindPolicy = Callable[[WorkerSettings], SandboxPolicy]
 
 
 def policy_of(settings: WorkerSettings) -> SandboxPolicy:

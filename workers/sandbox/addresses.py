@@ -12,7 +12,7 @@ WEB_PORTS = (80, 443)
 """The ports that can be reached outside. Brokers and stores listen on others."""
 _GLOBAL_IPV6 = ipaddress.ip_network("2000::/3")
 
-_Address = ipaddress.IPv4Address | ipaddress.IPv6Address
+type _Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 async def permitted_address(

@@ -17,7 +17,7 @@ import psutil
 
 _PREFIX = "codeconvoy-"
 _REMOVE_SECONDS = 5.0
-_Settings = tuple[tuple[str, int, bool], ...]
+type _Settings = tuple[tuple[str, int, bool], ...]
 """Each setting's file and value, and whether the limit depends on it."""
 
 

@@ -115,7 +115,7 @@ async def _probe(program: str) -> str:
         return why.reason
 
 
-Stdio = tuple[int, int, int]
+type Stdio = tuple[int, int, int]
 """Descriptors for the stdin, stdout and stderr of a program."""
 
 

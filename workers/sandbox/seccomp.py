@@ -13,7 +13,7 @@ MACHINES: Mapping[str, int] = {"x86_64": 0xC000003E, "aarch64": 0xC00000B7}
 """The architecture's number in `struct seccomp_data`, by the machine's name in uname(2)."""
 _NEWEST = 462  # mseal, of Linux 6.10; the numbers of x32 are above it too
 
-_Calls = Mapping[str, tuple[int, int | None]]
+type _Calls = Mapping[str, tuple[int, int | None]]
 """System calls by name, with their numbers in the order of `MACHINES`. None if a machine lacks the call."""
 
 _REFUSED: _Calls = {
@@ -115,7 +115,7 @@ _ALLOW = 0x7FFF0000
 _KILL = 0x80000000
 _ERROR = 0x00050000
 
-_Code = list[tuple[int, int, int, int]]
+type _Code = list[tuple[int, int, int, int]]
 """Instructions: operation, jump if true, jump if false, operand."""
 
 

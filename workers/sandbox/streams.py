@@ -4,7 +4,7 @@ import asyncio
 
 _CHUNK = 64 * 1024
 
-Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+type Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 async def join(client: Streams, server: Streams) -> None:

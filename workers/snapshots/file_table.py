@@ -8,9 +8,9 @@ from codeconvoy.schemas.events import Entry, Mode
 from codeconvoy.schemas.workspace.path_names import parents_of
 from codeconvoy.workers.git.trees import Files
 
-Changes = Mapping[str, Entry | None]
+type Changes = Mapping[str, Entry | None]
 """New entries by path. None deletes a path."""
-Predicate = Callable[[str, Entry], bool]
+type Predicate = Callable[[str, Entry], bool]
 
 
 class BaseFiles:

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
-Pauses = tuple[float, float]
+type Pauses = tuple[float, float]
 """The first and the longest pause, in seconds."""
 _MAX_DOUBLINGS = 1_000
 """Keeps the power of two within the range of a float."""

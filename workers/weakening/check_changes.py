@@ -28,7 +28,7 @@ from codeconvoy.workers.weakening.check_steps import (
 )
 from codeconvoy.workers.weakening.source_tests import read_tests
 
-Read = Callable[[str], bytes | None]
+type Read = Callable[[str], bytes | None]
 """Returns the content of a file by its path from the top of the repository; None if there is none."""
 
 _SETTINGS_FILES = gather(lambda ecosystem: ecosystem.settings_files)

@@ -17,7 +17,7 @@ from codeconvoy.workers.merge.languages import detect_language, load_syntax
 
 MAX_PARSED_BYTES = 1_000_000
 """A larger test file counts as one test."""
-Tokens = tuple[str, ...]
+type Tokens = tuple[str, ...]
 
 _OTHER_CODE = re.compile(r"\.(?:sh|bash|bats|rb|php|pl|t|lua|exs|cs|fs|kt|scala|swift|dart|c|cc|cpp|R|jl)\Z")
 _COLLECTED = re.compile(
@@ -201,7 +201,7 @@ def _parse(path: str, language: str, content: bytes) -> TestFile:
     return test_file
 
 
-_Reader = Callable[[Node, Sequence[Node]], _Declared | None]
+type _Reader = Callable[[Node, Sequence[Node]], _Declared | None]
 """Returns the test or group that a node declares, given the node and the attributes before it."""
 
 

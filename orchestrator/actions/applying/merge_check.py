@@ -44,7 +44,7 @@ lazy from codeconvoy.workers.result.verdict import (
     with_error,
 )
 
-CheckCommit = Callable[[JobSpec, Path, str, Trust], "CommandOutcome"]
+type CheckCommit = Callable[[JobSpec, Path, str, Trust], CommandOutcome]
 """Runs the check of a job on a commit of a repository. Raises `Unavailable` if it can't run."""
 
 _SKIP = "To merge it unchecked: convoy apply --no-check"

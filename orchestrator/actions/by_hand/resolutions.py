@@ -16,7 +16,7 @@ from codeconvoy.workers.merge.sides import Sides
 from codeconvoy.workers.merge.three_way import Clash, MergedTree
 from codeconvoy.workers.merge.validation.validate import objections, unreadable
 
-Choice = Callable[[Clash], bytes]
+type Choice = Callable[[Clash], bytes]
 """Returns the content of a file that clashes."""
 
 

@@ -33,7 +33,7 @@ from codeconvoy.schemas.parts.attachments import Upload
 from codeconvoy.schemas.parts.messages import MAX_MESSAGE_BYTES, ReviewComment, UserMessage, files_of_comments
 from codeconvoy.workers.job_projection.job_search import jobs_for_task, latest_first
 
-Review = Mapping[str, Sequence[ReviewComment]]
+type Review = Mapping[str, Sequence[ReviewComment]]
 """The comments for each goal id."""
 
 

@@ -28,7 +28,7 @@ _NOT_RUNNING = (
     b"If it does not appear, read its output on the board or in the terminal where you started it.\n"
 ) % _PLAIN_TEXT
 
-Connect = Callable[[int], Awaitable[Streams]]
+type Connect = Callable[[int], Awaitable[Streams]]
 """Connects to a port of the application, or raises `OSError`. 0 stands for its main port."""
 
 

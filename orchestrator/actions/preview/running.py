@@ -24,7 +24,7 @@ _SCAN_SECONDS = 0.3
 _RUN_SECONDS = 24 * 3_600
 _LOG_BYTES = 32 * 1024
 
-ReadApplication = Callable[[], Awaitable[Application]]
+type ReadApplication = Callable[[], Awaitable[Application]]
 
 
 class AppPreview:

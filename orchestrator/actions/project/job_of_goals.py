@@ -23,7 +23,7 @@ from codeconvoy.workers.project_settings.goal_settings import goal_settings
 
 PATHS_SHOWN = 10
 
-Warn = Callable[[str], None]
+type Warn = Callable[[str], None]
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ from codeconvoy.workers.merge.history.file_history import FileVersion
 from codeconvoy.workers.runtime.projection.protocol import Change
 from codeconvoy.workers.tasks.agent_work.concurrent_work import read_concurrent_work, steps_of
 
-ReadProposal = Callable[[int], Awaitable[Proposed | None]]
+type ReadProposal = Callable[[int], Awaitable[Proposed | None]]
 """Returns the proposal at an offset; None if it was erased."""
 
 

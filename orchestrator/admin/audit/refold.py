@@ -22,7 +22,7 @@ STATE_BYTES = 2**28
 """About the most bytes of states that are kept in memory."""
 
 
-OnOutputs = Callable[[Record, Sequence[Outgoing]], None]
+type OnOutputs = Callable[[Record, Sequence[Outgoing]], None]
 """Called with each record and the outputs that follow from it."""
 
 

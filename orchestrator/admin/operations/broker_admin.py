@@ -19,7 +19,7 @@ from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 
 SECONDS = 10.0
 _FIRST_LOOKUP_SECONDS = 1.0
-Describe = Callable[[AdminClient], Mapping[str, "Future[Any]"]]
+type Describe = Callable[[AdminClient], Mapping[str, Future[Any]]]
 
 
 class BrokerAdmin:

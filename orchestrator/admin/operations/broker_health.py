@@ -38,7 +38,7 @@ _CERTIFICATES = {"ssl.certificate.location", "ssl.certificate.pem", "ssl.keystor
 """The librdkafka options that can name the client's certificate."""
 SHOWN = 4
 """The most names that one finding lists. The others are counted."""
-Allowed = Mapping[tuple[Resource, str], frozenset[str]]
+type Allowed = Mapping[tuple[Resource, str], frozenset[str]]
 """The operations that this user may perform on each topic and group."""
 
 

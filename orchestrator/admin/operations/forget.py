@@ -64,7 +64,7 @@ SETTLE_SECONDS = 2.0
 """The time for outputs that a fold is already writing to reach their logs."""
 KEYS_PER_MARK = 10_000
 
-FindChanges = Callable[[RedisStore, int], Awaitable[Mapping[str, bytes | None]]]
+type FindChanges = Callable[[RedisStore, int], Awaitable[Mapping[str, bytes | None]]]
 
 
 @dataclass(frozen=True)

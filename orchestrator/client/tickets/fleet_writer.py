@@ -53,7 +53,7 @@ from codeconvoy.workers.runtime.bus.protocol import Reader
 _SPARE_RULE_BYTES = 2_000
 """Rules add up over retries, so news leave this much for the advice of a later one."""
 
-_Turn = tuple[Continuation, IssueNews]
+type _Turn = tuple[Continuation, IssueNews]
 
 
 @dataclasses.dataclass(frozen=True)

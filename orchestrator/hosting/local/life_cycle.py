@@ -76,7 +76,7 @@ _RECOVER_SECONDS = 60.0
 _MAX_REQUEST_BYTES = 16 * 2**20
 _MAX_ATTENDING = 1_000
 
-FollowJob = Callable[[Fleet, str, Mapping[str, str], asyncio.Event], Coroutine[None, None, None]]
+type FollowJob = Callable[[Fleet, str, Mapping[str, str], asyncio.Event], Coroutine[None, None, None]]
 """Takes a job's id and its submitter's environment. Returns when the job has ended, or the event is set."""
 
 

@@ -54,7 +54,7 @@ SOCKET = "fleet.sock"
 _POLL_SECONDS = 0.1
 _QUIET_SECONDS = 30.0
 
-OnNote = Callable[[str], None]
+type OnNote = Callable[[str], None]
 
 
 class FleetRequest(msgspec.Struct, frozen=True):

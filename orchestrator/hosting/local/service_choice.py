@@ -30,7 +30,7 @@ from codeconvoy.orchestrator.hosting.local.server_programs import (
 )
 from codeconvoy.schemas.errors import Unavailable
 
-Force = Literal["", "embedded", "kafka"]
+type Force = Literal["", "embedded", "kafka"]
 MOCK_LIMITS = "Use it for a first look only: it forgets everything when it stops, and holds 5 MB a partition."
 _ANSWER_SECONDS = 8.0
 _VERSION_SECONDS = 60.0

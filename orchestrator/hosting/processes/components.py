@@ -94,7 +94,7 @@ RESTART_SECONDS = (0.5, 10.0)
 _TOOLCHAINS_SECONDS = 2.0
 """A worker that starts later searches again, since its program may have been installed meanwhile."""
 
-Engine = Callable[[asyncio.Event], Awaitable[None]]
+type Engine = Callable[[asyncio.Event], Awaitable[None]]
 """Runs until the event is set."""
 logger = logging.getLogger(__name__)
 

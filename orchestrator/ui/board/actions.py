@@ -68,7 +68,7 @@ class ActionResult:
     """A part of the action has failed, or the user has to finish it."""
 
 
-Action = Callable[[Visit, Form], Awaitable[ActionResult]]
+type Action = Callable[[Visit, Form], Awaitable[ActionResult]]
 
 
 async def start_job(visit: Visit, form: Form) -> ActionResult:

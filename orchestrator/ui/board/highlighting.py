@@ -38,9 +38,9 @@ _CLASSES = (
     (Token.Generic.Subheading, "name"),
 )
 
-Tokens = Sequence[tuple[str, str]]
+type Tokens = Sequence[tuple[str, str]]
 """The parts of a line, each with its kind; empty for plain text."""
-Ranges = Sequence[range]
+type Ranges = Sequence[range]
 """Positions in a line."""
 
 

@@ -50,7 +50,7 @@ from codeconvoy.orchestrator.ui.board.urls import Query
 from codeconvoy.orchestrator.ui.board.visit import NotFound, PageView, Visit
 from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 
-View = Callable[[Visit], Awaitable[PageView]]
+type View = Callable[[Visit], Awaitable[PageView]]
 
 VIEWS: Mapping[str, View] = {
     "/": overview.show,

@@ -18,7 +18,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import JobState
 from codeconvoy.schemas.job_facts import JobStatus
 
-Watch = Callable[[str], Awaitable[JobState]]
+type Watch = Callable[[str], Awaitable[JobState]]
 
 
 @contextmanager

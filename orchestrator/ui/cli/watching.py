@@ -81,7 +81,7 @@ PILOT_LINES = 500
 LOGGED_GOALS = 40
 """If a job has more goals, its whole summary lists only the most urgent ones."""
 
-Show = Callable[[JobView | None, JobView], None]
+type Show = Callable[[JobView | None, JobView], None]
 
 
 def exit_with(job: JobState, ci: CiState | None = None) -> None:

@@ -71,7 +71,7 @@ def make_server(directory: Path) -> MCPServer[None]:
     return server
 
 
-_Call = Callable[[Callable[["ToolCalls"], Awaitable[object]]], Awaitable[str]]
+type _Call = Callable[[Callable[[ToolCalls], Awaitable[object]]], Awaitable[str]]
 
 
 def _add_changing_tools(server: MCPServer[None], call: _Call) -> None:

@@ -55,7 +55,7 @@ _STEPS = {
 }
 """The wording of a step for an agent that has the tools. The braces stand for the step's command."""
 
-Json = dict[str, Any]
+type Json = dict[str, Any]
 
 
 class ToolResults:

@@ -32,7 +32,7 @@ from codeconvoy.schemas.pull_request.record import REASON_CHARS, PullRecord
 
 STARTS_PER_ITERATION = 8
 """Planning a job may fetch its base, and admissions wait meanwhile."""
-AddressedFact = tuple[str, FactPayload]
+type AddressedFact = tuple[str, FactPayload]
 """A job's id or the group's key, and a fact for its log."""
 
 

@@ -32,7 +32,7 @@ from codeconvoy.workers.result.ledger import ResultLedger
 from codeconvoy.workers.result.resets import last_reset
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 
-GoalAction = Literal["stop", "retry", "drop", "restore"]
+type GoalAction = Literal["stop", "retry", "drop", "restore"]
 _DAY_MS = 24 * 3_600_000
 
 

@@ -127,7 +127,7 @@ class _Stray:
     line: str
 
 
-_Item = Delimited | _NoChanges | _Stray
+type _Item = Delimited | _NoChanges | _Stray
 
 
 class _Flawed(ConvoyError):

@@ -36,7 +36,7 @@ class Choice:
     agent: Agent
 
 
-Failed = tuple[Choice, AgentError | ModelUnavailable]
+type Failed = tuple[Choice, AgentError | ModelUnavailable]
 
 
 def ignore_switch(switch: Switch) -> None:

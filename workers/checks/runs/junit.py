@@ -14,7 +14,7 @@ from codeconvoy.schemas.errors import InvalidReport
 from codeconvoy.schemas.ids import sha256
 from codeconvoy.schemas.text.file_limits import MAX_DEPTH
 
-Result = Literal["passed", "failed", "skipped"]
+type Result = Literal["passed", "failed", "skipped"]
 
 MAX_NAME_CHARS = 1_000
 """The maximum length of a test's name. A longer name is cut, and ends in its hash."""

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 
 from codeconvoy.schemas.text.excerpts import MAX_CAUSE_CHARS
 
-Report = Callable[[tuple[str, ...]], Awaitable[None]]
+type Report = Callable[[tuple[str, ...]], Awaitable[None]]
 
 
 class RunningCommands:

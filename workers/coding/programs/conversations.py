@@ -124,7 +124,7 @@ def _entries(content: bytes) -> Iterator[Entry]:
             continue
 
 
-_Converted = tuple[str, Sequence[Entry], Sequence[str]]
+type _Converted = tuple[str, Sequence[Entry], Sequence[str]]
 """The file's path in the program's directory, its entries, and the arguments that resume it."""
 
 

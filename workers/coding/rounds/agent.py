@@ -28,7 +28,7 @@ from codeconvoy.workers.tasks.held_proposals import HeldChange
 
 MAX_UNPAID_JOBS = 100
 
-_Round = Callable[[AgentRuns], Awaitable[Proposed]]
+type _Round = Callable[[AgentRuns], Awaitable[Proposed]]
 
 
 class CodingAgent(TaskAgent):

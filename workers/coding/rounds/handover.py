@@ -41,7 +41,7 @@ from codeconvoy.workers.snapshots.update import FileChange, read_all
 MAX_DIFFS = 20
 """The most diffs that are read for one message. Further files are only named."""
 
-Edits = Mapping[str, FileChange]
+type Edits = Mapping[str, FileChange]
 
 
 class MergeMessage(NamedTuple):

@@ -41,7 +41,7 @@ from codeconvoy.workers.tasks.agent_work.concurrent_work import (
     with_overlaps,
 )
 
-Edits = Mapping[str, FileChange]
+type Edits = Mapping[str, FileChange]
 
 
 @dataclass(frozen=True, slots=True)

@@ -60,7 +60,7 @@ _SERVER_REMEDY = (
 )
 _SLASH_COMMAND = re.compile(r"/[\w:.-]+(?:\s|$)")
 
-Update = Callable[[Collected], Awaitable[str]]
+type Update = Callable[[Collected], Awaitable[str]]
 """Called with the edits of a running agent. Returns a message for the agent, or an empty string."""
 
 

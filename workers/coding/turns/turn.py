@@ -46,7 +46,7 @@ CPU_READINGS = 30
 MAX_INTERRUPTS = 3
 """A program that accepts no messages while it runs is interrupted with news at most this many times."""
 
-News = Callable[[Progress], Awaitable[str]]
+type News = Callable[[Progress], Awaitable[str]]
 """Called at each inspection of a running agent. Returns a message for it, or an empty string.
 
 Raises an error if the agent has to stop.

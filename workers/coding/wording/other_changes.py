@@ -30,7 +30,7 @@ class OtherChange(NamedTuple):
     """One sentence on what it is for."""
 
 
-OtherChanges = Mapping[int, OtherChange]
+type OtherChanges = Mapping[int, OtherChange]
 """The changes of others, by their numbers."""
 
 

@@ -26,7 +26,7 @@ MAX_READS = 100
 """The most files that an event lists as read by its author."""
 MAX_SUMMARY_CHARS = 1_000
 
-_Make = Callable[..., Event]
+type _Make = Callable[..., Event]
 
 
 def events_of(record: ProposalRecord, verdict: Verdict, before: Workspace, offset: int) -> Iterator[Event]:

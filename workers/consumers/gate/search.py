@@ -97,7 +97,7 @@ class SendBack:
     """The proposal is not at fault, but it must not land unchecked, and the head is red."""
 
 
-Move = StartRun | PutFirst | PutBack | LandBatch | Postpone | SendBack
+type Move = StartRun | PutFirst | PutBack | LandBatch | Postpone | SendBack
 _RUN_HEAD = StartRun(0)
 _RUN_ALONE = StartRun(1)
 

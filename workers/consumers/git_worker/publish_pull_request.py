@@ -77,7 +77,7 @@ class Description(Protocol):
     def sections(self) -> dict[str, str]: ...
 
 
-Describe = Callable[
+type Describe = Callable[
     [Sequence[JobState], Published, Collection[str], Sequence[Change], Collection[str], GateState],
     Description,
 ]

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 lazy from azure.identity import DefaultAzureCredential
 lazy from google.auth.transport.requests import Request
 
-Found = Mapping[str, str | None]
+type Found = Mapping[str, str | None]
 """The fields of `AccessGrant`."""
 
 

@@ -26,7 +26,7 @@ from codeconvoy.workers.llm.providers.servers import ServerAccess, key_headers
 from codeconvoy.workers.llm.providers.tls import ssl_context
 from codeconvoy.workers.llm.providers.transport import request_id_in, request_to, timeout_of
 
-Document = dict[str, Any]
+type Document = dict[str, Any]
 DONE: Document = {}
 """The end of a chat stream."""
 UNNAMED = 2

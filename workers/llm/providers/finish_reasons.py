@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from codeconvoy.workers.llm.provider import CallFailed, Failure, Stop
 
 MAX_NAME_CHARS = 60
-Finish = Mapping[str, Stop | None]
+type Finish = Mapping[str, Stop | None]
 """Maps each finish reason to a `Stop`, or to None if the server aborted the reply."""
 
 

@@ -24,7 +24,7 @@ AMPLE_WAIT_SECONDS = 15.0
 """The longest wait for `AMPLE_OUTPUT_TOKENS`. Most replies end within it, and release their reservations."""
 _PAUSES = (0.2, 5.0)
 
-Report = Callable[[str], Awaitable[None]]
+type Report = Callable[[str], Awaitable[None]]
 
 
 class Waits:

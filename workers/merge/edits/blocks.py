@@ -17,7 +17,7 @@ MIN_LINES = 2
 MAX_GAP = 8
 """The most lines in a row that may be rewritten, added or missing inside a block."""
 
-Anchors = list[tuple[int, int]]
+type Anchors = list[tuple[int, int]]
 """The old and the new number of each anchor, in the old order."""
 
 

@@ -26,7 +26,7 @@ from codeconvoy.workers.merge.lines.kinds import Lines, has_long_word, is_blank,
 from codeconvoy.workers.merge.lines.line_diff import find_removed
 from codeconvoy.workers.waiting.cancellation import raise_if_cancelled
 
-Files = Mapping[str, Lines]
+type Files = Mapping[str, Lines]
 """One version of the text files, by path."""
 
 _BACKUP = re.compile(r"~|[._ -](?:bak|backup|old|orig|original|copy)(?:\.\w+)?$")

@@ -12,7 +12,7 @@ MIN_RENAMED_LINES = 3
 _MAX_LINE_BYTES = 500
 """Longer lines are data or minified code, and their cost grows with the square of their names."""
 
-Renames = Mapping[bytes, bytes]
+type Renames = Mapping[bytes, bytes]
 """The new names, by the old ones."""
 
 

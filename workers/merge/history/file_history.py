@@ -34,7 +34,7 @@ class FileVersion(NamedTuple):
     """The file in which the change was made, if its lines have moved here since."""
 
 
-History = tuple[FileVersion, ...]
+type History = tuple[FileVersion, ...]
 """The versions of one file, under all of its names. The first one is the file before all steps."""
 
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from tree_sitter import Node
 
-Rule = Callable[[Node, Sequence[Node]], Iterator[str]]
+type Rule = Callable[[Node, Sequence[Node]], Iterator[str]]
 """The labels that a node defines. It is given the decorators or attributes in front of the node, too."""
 
 SOURCE = " from "

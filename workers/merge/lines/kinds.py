@@ -6,7 +6,7 @@ from difflib import SequenceMatcher
 from functools import lru_cache
 from io import BytesIO
 
-Lines = Sequence[bytes]
+type Lines = Sequence[bytes]
 LONG_WORD = re.compile(rb"[\w\x80-\xff]{2,}")
 _LETTER = re.compile(rb"[\w\x80-\xff]")
 _TWO_WORDS = re.compile(rb"\w\W+\w")

@@ -20,7 +20,7 @@ DEADLINE_SECONDS = 600
 _MAX_CONFLICTS = 127
 """The highest exit status that counts conflicts. Binary files give a higher one."""
 
-Style = Literal["", "ours", "theirs", "union", "diff3"]
+type Style = Literal["", "ours", "theirs", "union", "diff3"]
 """The option of `git merge-file` for conflicting lines. Empty: markers, as the user has configured them."""
 
 

@@ -18,7 +18,7 @@ MAX_FILE_BYTES = 1024 * 1024
 """Code is followed neither out of a larger file nor into one."""
 _NEARBY = 3
 """An edit this many lines from a block may conflict with its removal."""
-_Version = dict[str, Lines]
+type _Version = dict[str, Lines]
 
 
 class _Transfer(NamedTuple):

@@ -31,9 +31,9 @@ from codeconvoy.workers.merge.validation.duplicate_names import doubled_names
 MAX_FILES = 1_000
 """No move is followed if the two sides together have changed more files."""
 
-Trees = tuple[Tree, Tree, Tree]
+type Trees = tuple[Tree, Tree, Tree]
 """The base, ours and theirs."""
-Read = Callable[[str], bytes]
+type Read = Callable[[str], bytes]
 """Returns the content of a blob."""
 
 logger = logging.getLogger(__name__)

@@ -29,7 +29,7 @@ class Name(NamedTuple):
     """The source of an import, in a language in which the same import may be repeated."""
 
 
-Read = Callable[[bytes], Iterator[Name]]
+type Read = Callable[[bytes], Iterator[Name]]
 """Finds the names in a file's content. Raises ValueError or RecursionError if it can't be read."""
 
 

@@ -24,7 +24,7 @@ MAX_SHOWN = 200
 _WORD = re.compile(r"\w+")
 _HTML_COMMENT = re.compile(r"<!--.*?(?:-->|\Z)", re.DOTALL)
 
-Words = tuple[str, ...]
+type Words = tuple[str, ...]
 """The words of a line. Indentation and punctuation may change when texts are joined."""
 
 

@@ -11,7 +11,7 @@ READ_SECONDS = 1.0
 STALL_SECONDS = 30.0
 """The seconds without progress after which reading a range fails."""
 
-Progress = Callable[[int], None]
+type Progress = Callable[[int], None]
 """Called with the number of further offsets that were passed."""
 
 

@@ -25,8 +25,8 @@ TRACESTATE = "tracestate"
 MAX_HEADER_BYTES = 512
 """The size limit of either header. A longer one counts as absent."""
 
-Headers = Mapping[str, bytes]
-Attributes = Mapping[str, str | int | float | bool | Sequence[str]]
+type Headers = Mapping[str, bytes]
+type Attributes = Mapping[str, str | int | float | bool | Sequence[str]]
 
 _W3C = TraceContextTextMapPropagator()
 _NOWHERE: Headers = {}

@@ -35,7 +35,7 @@ MIN_IDLE_STATES = 16
 
 Span = tuple[int, int]
 """The first offset of a range, and the one after its last."""
-ReadRange = Callable[[TopicPartition, int, int], AsyncIterator[Record]]
+type ReadRange = Callable[[TopicPartition, int, int], AsyncIterator[Record]]
 
 
 class ArchivingFold[S](FoldConsumer[S]):

@@ -34,7 +34,7 @@ STEP_FIELDS = 20_000
 GROWTH = 1.25
 """A sweep reads the whole hash, so the next one waits until the number of states has grown by this factor."""
 
-FieldChanges = dict[str, bytes | None]
+type FieldChanges = dict[str, bytes | None]
 
 logger = logging.getLogger(__name__)
 

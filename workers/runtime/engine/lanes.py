@@ -19,7 +19,7 @@ from codeconvoy.workers.runtime.engine.crash_counts import UNSUSPECTED, Attempt
 from codeconvoy.workers.runtime.engine.done_offsets import Offsets
 from codeconvoy.workers.runtime.engine.fair_shares import FairShares, SlotShare
 
-Key = tuple[int, str]
+type Key = tuple[int, str]
 """Partition and record key."""
 SLOTS_FOR_MOVED = 1
 """Further slots for tasks that have failed elsewhere. A busy worker would otherwise never try one."""

@@ -13,7 +13,7 @@ from codeconvoy.workers.runtime.bus.protocol import Bus, TopicPartition
 logger = logging.getLogger(__name__)
 
 
-Watermarks = Mapping[TopicPartition, tuple[int, int]]
+type Watermarks = Mapping[TopicPartition, tuple[int, int]]
 """The first offset of each partition, and the one that its next record will have."""
 
 

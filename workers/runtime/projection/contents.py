@@ -25,7 +25,7 @@ KEEP_SECONDS = 600
 UNREAD_SECONDS = 60
 """The seconds that a content stays in Redis if it was written and never read."""
 
-Blobs = Mapping[str, bytes]
+type Blobs = Mapping[str, bytes]
 """Contents by blob id."""
 
 

@@ -22,7 +22,7 @@ MANY_STATES = 200
 """Fewer states than this are mostly recent ones, which are not worth a search of the archive."""
 _ABSENT = Loaded(0, "", (None,))
 
-Fields = Sequence[bytes | None]
+type Fields = Sequence[bytes | None]
 
 
 @dataclass(frozen=True, slots=True)

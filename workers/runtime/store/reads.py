@@ -13,14 +13,14 @@ from redis.asyncio import Redis
 
 from codeconvoy.workers.runtime.store.scripts import unavailable_on_error
 
-ReadFields = Callable[[Sequence[str]], Awaitable[Sequence[bytes | None]]]
+type ReadFields = Callable[[Sequence[str]], Awaitable[Sequence[bytes | None]]]
 """Reads fields of one partition's hash."""
 
 
 MAX_FIELDS = 5_000
 """Fields of one HMGET, unless one read asks for more."""
 
-Values = Sequence[bytes | None]
+type Values = Sequence[bytes | None]
 """The values of some fields, with None for a missing one."""
 
 

@@ -38,7 +38,7 @@ _LOGIN_VARIABLES = {
 _MARIADB_NAME = re.compile(r"(?!information_schema$)[\w.@$-]{1,64}", re.ASCII)
 _CREATABLE = re.compile(r"(?!pg_|(?:template[01]|public|none)$)[\w.@-]{1,63}", re.ASCII)
 """Matches names that PostgreSQL neither reserves nor shortens."""
-Assignments = Iterable[tuple[str, str]]
+type Assignments = Iterable[tuple[str, str]]
 
 _FIND_POSTGRES = """\
 postgres=$(command -v postgres ||

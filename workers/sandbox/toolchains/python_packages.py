@@ -24,7 +24,7 @@ ACTIVATION_SCRIPTS = ("bin/activate", "bin/activate.*", "bin/preactivate", "bin/
 A sandbox does not need them, since its environment is already active.
 """
 
-HomeFile = tuple[str, bytes, Mode]
+type HomeFile = tuple[str, bytes, Mode]
 """Path below the home, content, and mode."""
 
 

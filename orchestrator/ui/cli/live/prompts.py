@@ -11,7 +11,7 @@ from prompt_toolkit.selection import SelectionState
 from codeconvoy.schemas.parts.agent_choice import PARTS
 
 TEXT = "text"
-Values = Mapping[str, str]
+type Values = Mapping[str, str]
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,7 +28,7 @@ from codeconvoy.schemas.budget import dollars
 from codeconvoy.schemas.errors import ConvoyError
 from codeconvoy.schemas.parts.pull_records import PullReport
 
-FixProblems = Mapping[str, ConvoyError | None]
+type FixProblems = Mapping[str, ConvoyError | None]
 """The workspaces whose pull requests have feedback left, each with its error if there was one."""
 
 

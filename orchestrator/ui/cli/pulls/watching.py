@@ -16,7 +16,7 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import status_of
 from codeconvoy.schemas.job_updates import PullOutcome
 from codeconvoy.schemas.pull_request.record import PullJob, PullRecord
 
-ShowJob = Callable[[str], Awaitable[object]]
+type ShowJob = Callable[[str], Awaitable[object]]
 """Shows the job with this id until it has ended."""
 _ENDINGS: dict[PullOutcome | None, str] = {
     PullOutcome.GREEN: "has passed CI",

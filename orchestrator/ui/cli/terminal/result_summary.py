@@ -27,7 +27,7 @@ _VERDICT_LINES = 5
 """The lines for what a plan lacks and for the planner's remarks. The goals give way to them."""
 _CHECK_STYLES = {"passed": "green", "failed": "red", "waiting": "yellow"}
 
-_Row = tuple[str, str]
+type _Row = tuple[str, str]
 
 
 def verdict_line(summary: Summary, subject: Text) -> Text:

@@ -82,7 +82,7 @@ def rank(outlines: Mapping[str, Outline], own: Iterable[str], goal: str) -> list
     return [Ranked(path, number, definition) for _, _, path, number, definition in scored]
 
 
-_Edge = tuple[int, str, float]
+type _Edge = tuple[int, str, float]
 """The file that defines, the name, the weight."""
 
 

@@ -34,7 +34,7 @@ _POLL_SECONDS = 0.1
 _REFUSED_SETTING = (KafkaError.POLICY_VIOLATION, KafkaError.INVALID_CONFIG, KafkaError.INVALID_REQUEST)
 _LOG = logging.getLogger(__name__)
 
-Client = KafkaConsumer | KafkaProducer | KafkaReader
+type Client = KafkaConsumer | KafkaProducer | KafkaReader
 
 
 class KafkaBus(Bus):

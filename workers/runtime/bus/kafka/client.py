@@ -25,7 +25,7 @@ from codeconvoy.workers.runtime.bus.kafka.retriable import UNANSWERED, is_retria
 from codeconvoy.workers.runtime.bus.protocol import Committed, Record, TopicPartition
 from codeconvoy.workers.runtime.bus.record_limits import key_text
 
-Settings = dict[str, Any]
+type Settings = dict[str, Any]
 
 _LOG = logging.getLogger(__name__)
 

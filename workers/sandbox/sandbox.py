@@ -26,7 +26,7 @@ from typing import Any
 from codeconvoy.schemas.errors import NoSandbox, NotStarted, Unavailable, Unlimited
 from codeconvoy.schemas.text.excerpts import last_words
 from codeconvoy.schemas.text.exit_status import describe_status
-from codeconvoy.workers.operating_system import LIBRARY_INSIDE, is_in_container, require_linux
+from codeconvoy.workers.machine.operating_system import LIBRARY_INSIDE, is_in_container, require_linux
 from codeconvoy.workers.sandbox import cgroups, seccomp
 from codeconvoy.workers.sandbox.bubblewrap import (
     CHECKOUT_PATH,
@@ -115,7 +115,7 @@ async def _probe(program: str) -> str:
         return why.reason
 
 
-Stdio = tuple[int, int, int]
+type Stdio = tuple[int, int, int]
 """Descriptors for the stdin, stdout and stderr of a program."""
 
 

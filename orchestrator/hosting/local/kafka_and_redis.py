@@ -15,7 +15,6 @@ import uuid
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from types import MappingProxyType
 
 import redis
 from confluent_kafka import KafkaException, Producer
@@ -37,7 +36,7 @@ from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.text.excerpts import last_words
 from codeconvoy.workers.llm.prompt_store import is_prompt_key
 from codeconvoy.workers.llm.proxy.conversation import is_count_key
-from codeconvoy.workers.run_program import ProgramTimeout, run_program
+from codeconvoy.workers.machine.run_program import ProgramTimeout, run_program
 
 logger = logging.getLogger(__name__)
 
@@ -186,8 +185,8 @@ class LocalKafka:
         self,
         jars: Path,
         data: Path,
-        properties: Mapping[str, str] = MappingProxyType({}),
-        client: Mapping[str, str] = MappingProxyType({}),
+        properties: Mapping[str, str] = frozendict(),
+        client: Mapping[str, str] = frozendict(),
         format_options: Sequence[str] = (),
         java: Java | None = None,
     ) -> None:

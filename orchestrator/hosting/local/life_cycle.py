@@ -63,8 +63,8 @@ from codeconvoy.orchestrator.hosting.processes.stop_signals import handling_sign
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.job.state import GIT_ROLE
 from codeconvoy.schemas.text import decoding
-from codeconvoy.workers.backoff import sleep_unless
 from codeconvoy.workers.consumers.job_projector import JOBS
+from codeconvoy.workers.waiting.backoff import sleep_unless
 
 _POLL_SECONDS = 0.05
 _IDLE_POLL_SECONDS = 0.5
@@ -76,7 +76,7 @@ _RECOVER_SECONDS = 60.0
 _MAX_REQUEST_BYTES = 16 * 2**20
 _MAX_ATTENDING = 1_000
 
-FollowJob = Callable[[Fleet, str, Mapping[str, str], asyncio.Event], Coroutine[None, None, None]]
+type FollowJob = Callable[[Fleet, str, Mapping[str, str], asyncio.Event], Coroutine[None, None, None]]
 """Takes a job's id and its submitter's environment. Returns when the job has ended, or the event is set."""
 
 

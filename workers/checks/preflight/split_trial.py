@@ -21,6 +21,7 @@ from codeconvoy.workers.checks.runs.shards import MAX_SHARDS, WAITING_CORES, Sha
 from codeconvoy.workers.checks.snapshot_commands import CheckPart, SharedPrepare, SnapshotCommands
 from codeconvoy.workers.checks.time_limits import is_silent
 from codeconvoy.workers.snapshots.snapshots import SnapshotTree
+from codeconvoy.workers.waiting.cancellation import run_together
 
 SLOW_SECONDS = 60.0
 """A command that takes longer is worth splitting."""
@@ -106,4 +107,4 @@ async def _run_shards(
 ) -> dict[Shard, CommandOutcome]:
     shards = [Shard(number, TRIED_SHARDS) for number in range(1, TRIED_SHARDS + 1)]
     runs = (commands.run_piece(command, tree, seconds, part, shard) for shard in shards)
-    return dict(zip(shards, await asyncio.gather(*runs), strict=True))
+    return dict(zip(shards, await run_together(runs), strict=True))

@@ -39,7 +39,7 @@ from codeconvoy.workers.consumers.git_worker.pull_request_remote import (
     open_remote,
 )
 from codeconvoy.workers.consumers.git_worker.workspace_access import WorkspaceAccess
-from codeconvoy.workers.forge.layout import laid_out, with_present_layout
+from codeconvoy.workers.forge.layout import laid_out
 from codeconvoy.workers.forge.markdown import has_sections, new_body, updated_body, user_text
 from codeconvoy.workers.forge.protocol import DRAFT_PREFIX, Forge, PullRequest
 from codeconvoy.workers.git.pruned import open_base
@@ -47,7 +47,7 @@ from codeconvoy.workers.git.references import defuse_ci_skips
 from codeconvoy.workers.git.remote.outgoing import fork_point
 from codeconvoy.workers.git.trees import changed_files
 from codeconvoy.workers.job_projection.protocol import Jobs
-from codeconvoy.workers.relocation import WHOLE_TASK, suspect_worker
+from codeconvoy.workers.machine.relocation import WHOLE_TASK, suspect_worker
 from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 from codeconvoy.workers.tasks.outage_limit import PartlyDone
 from codeconvoy.workers.tasks.proposal_writer import wait_for
@@ -77,7 +77,7 @@ class Description(Protocol):
     def sections(self) -> dict[str, str]: ...
 
 
-Describe = Callable[
+type Describe = Callable[
     [Sequence[JobState], Published, Collection[str], Sequence[Change], Collection[str], GateState],
     Description,
 ]
@@ -307,7 +307,7 @@ class _Update:
         if pull.state is PullRequestState.MERGED and pull.commit != self.link.commit:
             raise _missed_merge(pull)
         sections = report.sections()
-        body, kept = updated_body(with_present_layout(pull.body, sections), sections)
+        body, kept = updated_body(pull.body, sections)
         if not known.number and not has_sections(pull.body):  # a person has opened it
             body = f"{pull.body}\n\n{laid_out(sections)}".lstrip()
             kept = []

@@ -25,6 +25,7 @@ from codeconvoy.workers.runtime.engine.fold_states import FoldStates
 from codeconvoy.workers.runtime.engine.stopped_partitions import Stops
 from codeconvoy.workers.runtime.engine.wakeup import woken_by
 from codeconvoy.workers.runtime.store.partition_state import StateStore
+from codeconvoy.workers.waiting.cancellation import run_together
 
 logger = logging.getLogger(__name__)
 
@@ -169,8 +170,8 @@ class FoldEngine[S]:
             for record in some:
                 if not self._marks.hidden.covers(record):
                     wanted[number].setdefault(record.key, []).append(record)
-        await asyncio.gather(
-            *(self._states.load(self._partitions[number], keys) for number, keys in wanted.items())
+        await run_together(
+            self._states.load(self._partitions[number], keys) for number, keys in wanted.items()
         )
         batches = {number: self._fold_partition(self._partitions[number], mine[number]) for number in mine}
         return {

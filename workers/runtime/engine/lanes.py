@@ -13,13 +13,13 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from codeconvoy.schemas.topics import JOB_HEADER, ORDINAL_HEADER, OWNER_HEADER, PRIORITY_HEADER
-from codeconvoy.workers.relocation import FailedTry
+from codeconvoy.workers.machine.relocation import FailedTry
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record, TopicPartition
 from codeconvoy.workers.runtime.engine.crash_counts import UNSUSPECTED, Attempt
 from codeconvoy.workers.runtime.engine.done_offsets import Offsets
 from codeconvoy.workers.runtime.engine.fair_shares import FairShares, SlotShare
 
-Key = tuple[int, str]
+type Key = tuple[int, str]
 """Partition and record key."""
 SLOTS_FOR_MOVED = 1
 """Further slots for tasks that have failed elsewhere. A busy worker would otherwise never try one."""

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from functools import cached_property, partial
 from typing import Any
 
@@ -19,6 +19,7 @@ from codeconvoy.workers.runtime.engine.archive import (
     replay,
 )
 from codeconvoy.workers.runtime.store.reads import Values, batches
+from codeconvoy.workers.waiting.cancellation import run_together
 
 CACHE_BYTES = 64 * 2**20
 FIELD_BYTES = 150
@@ -29,12 +30,12 @@ MAX_REPLAYED = 32
 """States of one partition that share a pass over the log, and so are in memory together."""
 
 
-async def read_each[T](read: Callable[[str], Awaitable[T]], keys: Sequence[str]) -> list[T]:
+async def read_each[T](read: Callable[[str], Coroutine[Any, Any, T]], keys: Sequence[str]) -> list[T]:
     """Call `read` for all keys, `AT_ONCE` at a time, and return the results in order.
 
     Concurrent reads share their requests to Redis, and their passes over the Kafka topic.
     """
-    return [value for some in batches(keys, AT_ONCE) for value in await asyncio.gather(*map(read, some))]
+    return [value for some in batches(keys, AT_ONCE) for value in await run_together(map(read, some))]
 
 
 class ArchiveReader:

@@ -9,7 +9,11 @@ from urllib.parse import quote, unquote, urlsplit
 
 from codeconvoy.schemas.errors import BadInput
 from codeconvoy.schemas.parts.services import Services, ServiceSpec
-from codeconvoy.workers.operating_system import MYSQL_SOCKET_INSIDE, advise_installing, is_in_container
+from codeconvoy.workers.machine.operating_system import (
+    MYSQL_SOCKET_INSIDE,
+    advise_installing,
+    is_in_container,
+)
 
 MAX_SERVICES = 8
 MAX_SERVICE_CHARS = 8_000
@@ -34,7 +38,7 @@ _LOGIN_VARIABLES = {
 _MARIADB_NAME = re.compile(r"(?!information_schema$)[\w.@$-]{1,64}", re.ASCII)
 _CREATABLE = re.compile(r"(?!pg_|(?:template[01]|public|none)$)[\w.@-]{1,63}", re.ASCII)
 """Matches names that PostgreSQL neither reserves nor shortens."""
-Assignments = Iterable[tuple[str, str]]
+type Assignments = Iterable[tuple[str, str]]
 
 _FIND_POSTGRES = """\
 postgres=$(command -v postgres ||

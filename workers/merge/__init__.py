@@ -13,7 +13,7 @@ The rules of step 3, and most of step 2, apply only if the job's check will run 
 remains, `workers.snapshots.update` puts A's work into B's checkout, with markers, and B resolves it.
 
 5. B may now write cart.py from memory, and drop a line of A's without any conflict. `concurrent` finds that,
-   and merges the line back or asks B. Its `__init__.py` has the cases.
+   and B is asked about the line. Its `__init__.py` has the cases.
 
 Edits that merge but fail together are caught later: `workers.meetings` has B read the functions that both
 have changed, and `workers.consumers.gate` runs the check on both before B lands.
@@ -23,5 +23,5 @@ have changed, and `workers.consumers.gate` runs the check on both before B lands
     edits       what an edit has done: moved blocks, renames, added and removed lines
     history     files, folders and lines through the changes that have landed
     lines       kinds of lines, diffs, git's merge of one text, conflict markers
-    languages   kinds of files: their language and its table, documents, changelogs, lock files
+    languages   kinds of files: their language and its `Syntax`, documents, changelogs, lock files
 """

@@ -31,7 +31,7 @@ type Tree = Mapping[str, Entry]
 
 
 class ObjectStore:
-    """Trees, contents, and git's merge of them. Made by `object_store()`."""
+    """An in-memory git repository to build, compare and merge trees in. `object_store()` makes one."""
 
     def __init__(self, directory: Path) -> None:
         self._objects = _Objects()

@@ -4,7 +4,10 @@ from typing import NamedTuple
 
 
 class Sides(NamedTuple):
-    """The content of a path on each side, or None if it has no file. A renamed file is the same file."""
+    """A file's content in the base and on both sides of a merge; None for a version without the file.
+
+    If a side has renamed the file, its content is that under the new name.
+    """
 
     base: bytes | None
     ours: bytes | None

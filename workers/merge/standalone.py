@@ -14,10 +14,10 @@ lazy from codeconvoy.workers.merge.structural.items import Unmergeable
 
 
 class MergeResult(NamedTuple):
-    """The outcome of a merge."""
+    """The result of `convoy merge` for one file: the merged content, or conflict markers and the reason."""
 
     content: bytes
-    """The merged file. If it is refused: both sides between conflict markers; of a binary file ours."""
+    """The merged file. If it is refused: both sides between conflict markers, or ours if it is binary."""
     refusal: str = ""
     """Why it is not merged; empty if it is."""
 
@@ -66,7 +66,7 @@ def _by_structure(path: str, sides: Sides, marked: bytes, *, is_checked_later: b
 def mark_conflicts(base: bytes | None, ours: bytes, theirs: bytes, labels: tuple[str, str] = LABELS) -> bytes:
     """Put both sides between git's markers where they conflict or, if they don't, wherever they differ.
 
-    Binary files can't have markers: of them it is ours.
+    A binary file can't have markers, so `ours` is returned unchanged.
 
     Raises:
         Unavailable: as for `merge_files`.

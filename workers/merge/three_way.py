@@ -63,7 +63,11 @@ class MergedTree:
     """The versions of each text file that both sides have changed in the same way."""
 
     def has_same_result(self, other: MergedTree) -> bool:
-        """Return whether a merge without the rule `moves`, which needs a check, does as well."""
+        """Return whether this merge, which followed moved code, gives the same files as the ordinary `other`.
+
+        Only the files that code has left or reached are compared, and neither merge may have a conflict. The
+        ordinary merge is then preferable, since the rule `moves` needs the project's check.
+        """
         return not (self.clashes or other.clashes) and all(
             self.files.get(path) == other.files.get(path) for path in self.moved_code
         )
@@ -75,7 +79,7 @@ class MergedTree:
         return objections(file.path, file.content, file.sides)
 
     def with_conflicts(self, reasons: Mapping[str, str]) -> MergedTree:
-        """Return the merge with further files that clash, given with their reasons."""
+        """Return a copy of this merge in which the paths in `reasons` are conflicts, each with its reason."""
         others = (clash for clash in self.clashes if clash.path not in reasons)
         return replace(
             self,
@@ -86,7 +90,7 @@ class MergedTree:
 
 
 def merge_trees(base: Tree, ours: Tree, theirs: Tree, contents: Mapping[str, bytes]) -> MergedTree:
-    """Merge what two sides made of one tree. `contents` needs the blobs that `needed_contents` names."""
+    """Merge three trees with libgit2. `contents` must hold the blobs that `needed_contents` lists, by id."""
     with object_store() as store:
         for content in contents.values():
             store.add(content)
@@ -126,7 +130,7 @@ def _is_alike(path: str, base: Tree, ours: Tree, theirs: Tree) -> bool:
 
 
 def unite(tree: MergedTree, is_union: Callable[[str], bool]) -> MergedTree:
-    """Keep the lines of both sides in the clashing files for which the repository asks for that."""
+    """Resolve the conflicts in files with the attribute `merge=union`, by keeping the lines of both sides."""
     files = dict(tree.files)
     merged = list(tree.merged)
     clashes = []
@@ -141,7 +145,10 @@ def unite(tree: MergedTree, is_union: Callable[[str], bool]) -> MergedTree:
 
 
 def merge_by_structure(tree: MergedTree, *, is_checked_later: bool = False) -> MergedTree:
-    """Resolve the clashes for which there are rules. `is_checked_later` allows those that need a check."""
+    """Try the structural merge on each conflicting file, and return the tree with those that it resolves.
+
+    `is_checked_later` also allows the rules whose result has to pass the project's check.
+    """
     files = dict(tree.files)
     merged = list(tree.merged)
     clashes = []

@@ -1,4 +1,4 @@
-"""Finds out what an agent's edits have made of the changes that landed while it worked.
+"""Finds out whether an agent's edits keep, adapt or undo the changes that landed while the agent worked.
 
 A resumed conversation remembers older files than its checkout has, as in a follow-up or a retry. git sees no
 conflict if the agent then writes a file from memory.

@@ -1,7 +1,8 @@
-"""Lets the history of moved code follow it, so that its lines stay their author's.
+"""Rewrites the history of moved code, so that each line is credited to its author and not to the mover.
 
-If change 1 edits a class in shop.py, and change 2 moves it, the history of cart.py is told in the other
-order: change 2 brings the class as it was, and change 1 edits it there.
+Suppose that change 1 edits a class in shop.py, and change 2 moves the class to cart.py. Blame would credit
+all of cart.py to change 2. So the history of cart.py is rewritten in the other order: change 2 adds the class
+as it was before change 1, and change 1 then edits the class there.
 """
 
 from collections.abc import Mapping
@@ -30,7 +31,10 @@ class _ChangedLines(NamedTuple):
 
 
 def follow_authors(work: ConcurrentWork) -> ConcurrentWork:
-    """Add to the history of each edited file the changes of code that others have since moved into it."""
+    """Return `work` with file histories in which moved lines are credited to the changes that wrote them.
+
+    Only the histories of the files that the agent has edited are rewritten.
+    """
     histories = dict(work.histories)
     contents = dict(work.contents)
     edited = {work.histories[path] for path in work.edits.keys() & work.histories.keys()}

@@ -1,11 +1,12 @@
-"""Looks in an agent's text for proof that it was written from a change, and not from memory.
+"""Looks for proof that an agent edited a file as another agent's change left it, and not from memory.
 
 A similar line is no proof: `pytest-cov` may replace `pytest` because two agents have each added a dependency.
-So nothing that the change has removed may be back, and each of its lines that the agent has touched is
+There is proof if no line that the change removed is back, and each line that the change wrote and the agent
+touched is one of these:
 
-- moved: it is still beside one of its neighbours;
-- inherited: the change has only moved it here, or it is an import for such lines;
-- joined: the change has edited it, and the agent's line contains that edit; or
+- moved: the line is still beside one of its neighbours;
+- inherited: the change has only moved the line here, or the line is an import for such lines;
+- joined: the change has edited the line, and the agent's line contains that edit; or
 - regenerated: only a number or a digest differs, in a generated file or beside a line that is kept.
 """
 
@@ -45,7 +46,10 @@ _MIN_DELETED_LINES = 3
 
 @dataclass(frozen=True)
 class LineEvidence:
-    """Compares one change of a file with an agent's edits. Line numbers refer to `edited.before`."""
+    """Compares the lines that one landed change wrote in a file with an agent's later edits of that file.
+
+    Line numbers refer to `edited.before`, the file before the agent's edits.
+    """
 
     change: TextChange
     edited: TextChange
@@ -62,13 +66,17 @@ class LineEvidence:
 
     @cached_property
     def missing(self) -> list[int]:
-        """Return the change's lines that are neither in their place nor moved."""
+        """Return the numbers of the change's lines that the agent has removed or replaced, and not moved."""
         lines = sorted(self.written & self.touched)
         return [line for line in lines if has_word(self.lines[line]) and not self._has_moved(line)]
 
     @cached_property
     def unexplained(self) -> list[int]:
-        """Return the missing lines that are not inherited, regenerated or joined either."""
+        """Return the `missing` lines whose loss has no harmless explanation.
+
+        A loss is harmless if the change had only moved the line here, if only a generated value differs, or
+        if one of the agent's new lines contains the change's edit.
+        """
         lines = [
             line for line in self.missing if not (self._is_inherited(line) or self._is_regenerated(line))
         ]
@@ -78,7 +86,7 @@ class LineEvidence:
 
     @cached_property
     def brings_back(self) -> bool:
-        """Return whether a line, an order or an indentation is back that the change has removed."""
+        """Return whether the agent restores a line, an order or an indentation that the change removed."""
         added = Counter[bytes]()
         for edit in (self.edited, *self.targets):
             added.update(split_lines(edit.after))
@@ -102,7 +110,12 @@ class LineEvidence:
 
     @property
     def is_disturbed(self) -> bool:
-        """Return whether the agent has touched the neighbours of removed lines, or has most of those."""
+        """Return whether the agent's edits may restore code that the change removed, judging by neighbours.
+
+        That is so if the agent separates two lines that the change made neighbours. It is also so if two
+        lines that the change separated are neighbours again, and the agent has touched one of them, or has
+        restored most such pairs.
+        """
         touched = {self.lines[line].strip() for line in self.touched}
         returned = -self.theirs.pairs & +self.mine.pairs
         if len(returned) >= _MIN_DELETED_LINES and 2 * len(returned) > len(-self.theirs.pairs):
@@ -112,18 +125,24 @@ class LineEvidence:
 
     @cached_property
     def is_conclusive(self) -> bool:
-        """Return whether the lines show anything. Those of a small deletion, or of brackets, don't."""
+        """Return whether there are enough lines to judge whether the agent has kept the change.
+
+        There are too few if the change has only deleted one or two lines, or has only written brackets.
+        """
         if self.targets or self._kept or any(has_word(self.lines[n]) for n in self.written & self.touched):
             return True
         return sum(1 for line in self.theirs.removed if has_word(line)) >= _MIN_DELETED_LINES
 
     @cached_property
     def keeps_most(self) -> bool:
-        """Return whether the agent has half of the new lines, which nobody writes from memory."""
+        """Return whether the agent keeps at least half of the distinctive lines that the change introduced.
+
+        An agent that wrote the file from memory would not have those lines.
+        """
         return bool(self._kept) and 2 * len(self._kept) >= len(self._novel)
 
     def is_opening(self, line: int) -> bool:
-        """Return whether a line is the first new one of its paragraph."""
+        """Return whether a line is the first that the change introduced in a paragraph, such as a `def`."""
         above = line - 1
         while above in self.written and above not in self._novel and self.lines[above].strip():
             above -= 1
@@ -138,7 +157,10 @@ class LineEvidence:
 
     @property
     def keeps_copies(self) -> bool:
-        """Return whether the change has only copied lines, and the agent has them. Blame confuses copies."""
+        """Return whether the change only added copies of existing lines, and the agent keeps the copies.
+
+        This case needs its own test, since blame can't distinguish equal lines.
+        """
         _, before, after = self.change
         if self.theirs.removed or not self.theirs.added.keys() <= set(strip_lines(before)):
             return False
@@ -146,7 +168,7 @@ class LineEvidence:
 
     @property
     def shares_only_headings(self) -> bool:
-        """Return whether the change has removed a document's section, whose heading the agent's text needs.
+        """Return whether the change removed a section of a document, and the agent restores only headings.
 
         That happens if the user drops the goal that wrote the first entry of a changelog.
         """

@@ -1,4 +1,7 @@
-"""Decides what became of each concurrent change. The notice, the summary and the audit all rely on this."""
+"""Decides whether an agent's edits keep, adapt or undo each change that landed while the agent worked.
+
+The notice to the agent, the job's summary and `convoy audit` all rely on this decision.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
@@ -37,7 +40,7 @@ from codeconvoy.workers.merge.lines.line_diff import diff_lines
 
 
 class Fate(Enum):
-    """What an agent's edits have made of a change of one file."""
+    """How much of a landed change of one file survives in an agent's edits of that file."""
 
     KEPT = auto()
     """Its lines are untouched."""
@@ -52,7 +55,7 @@ class Fate(Enum):
 
 
 class Trace(NamedTuple):
-    """The fate of one version of a file in an agent's edits."""
+    """One landed change of one file, with its `Fate`: whether an agent's edits keep or undo the change."""
 
     history: History
     position: int
@@ -82,7 +85,10 @@ class Trace(NamedTuple):
 
 
 def trace_changes(work: ConcurrentWork) -> list[Trace]:
-    """Return the fate of the others' changes in each edited file."""
+    """Return a `Trace` for each landed change of each file that the agent edited: is it kept or undone?
+
+    The changes in `work.exempt`, such as the agent's own, are left out.
+    """
     if not work.histories:
         return []
     tracer = _Tracer(work)

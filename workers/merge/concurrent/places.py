@@ -1,4 +1,4 @@
-"""Finds the files into which an agent has moved the code of another one."""
+"""Finds the files to which an agent has moved code out of a file that it edited."""
 
 from collections.abc import Set
 from posixpath import splitext
@@ -12,7 +12,11 @@ from codeconvoy.workers.merge.lines.markers import original_of
 
 
 class Places:
-    """Indexes the lines that an agent has added to its files. All texts are compared with its new names."""
+    """An index of the lines that an agent has added to each file, for finding where it has moved code.
+
+    The agent's `renames` of identifiers are applied to all texts first, so a line is also found if it was
+    moved and renamed.
+    """
 
     def __init__(self, work: ConcurrentWork, renames: Renames) -> None:
         self._work = work
@@ -22,7 +26,10 @@ class Places:
         self._arrivals = {path: set(Balance([edit]).added) for path, edit in self._renamed.items()}
 
     def find_targets(self, edited: TextChange, oldest: bytes) -> list[TextChange]:
-        """Return the agent's edits of the files to which code has moved from an edited one."""
+        """Return the agent's edits of the other files to which it has moved lines out of `edited`.
+
+        `oldest` is the content of that file before the concurrent changes. It is used to leave out backups.
+        """
         edited = self._rename(edited)
         stayed = set(strip_lines(edited.after))
         left = set(filter(has_word, strip_lines(edited.before))) - stayed

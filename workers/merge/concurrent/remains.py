@@ -1,7 +1,10 @@
-"""Decides whether a change is gone from a file: most of its lines are nowhere, or what it removed is back.
+"""Decides whether an agent's edits have undone a landed change, or have only reworded the change's lines.
 
-To join two edits of a line is to rewrite it. So a line remains if half of the words that it has brought to
-the file are in the agent's new lines. An agent that has commented code out has kept none of its words.
+A change is gone if most of the lines that it added are in no file, or most of those that it removed are back.
+
+An agent that combines two edits of a line has to rewrite the line. So a line counts as kept if the agent's
+new lines have half of the words that the line introduced to the file. Words in code that the agent has
+commented out don't count.
 """
 
 import re
@@ -19,7 +22,10 @@ _MIN_EDITED_SHARE = 2 / 3
 
 
 def is_removal_undone(evidence: LineEvidence, everywhere: Balance) -> bool:
-    """Return whether most of what a change has removed is back. `everywhere` counts all edited files."""
+    """Return whether the agent has restored most of the lines that a landed change removed.
+
+    `everywhere` holds the lines that the agent has added and removed in all files together.
+    """
     if not evidence.brings_back:
         return _has_dropped_words(evidence)
     removed = set(filter(has_word, evidence.theirs.removed)) - evidence.carried
@@ -30,10 +36,12 @@ def is_removal_undone(evidence: LineEvidence, everywhere: Balance) -> bool:
 
 
 def is_addition_lost(evidence: LineEvidence, everywhere: Balance, own_sides: Set[bytes]) -> bool:
-    """Return whether most lines that a change has written are in no file, not even in other words.
+    """Return whether the agent has removed most lines that a change wrote, without moving or rewording them.
 
-    The agent wrote its side of a conflict before it saw the change. So `f(a, tax=0)` from that side is no
-    rewording of their `f(a, fee=0)`, and replaces a line only if it has all of that line's new words.
+    `everywhere` holds the lines that the agent has added and removed in all files together. `own_sides` are
+    the lines from the agent's side of conflicts, which it wrote before it saw the change. So `f(a, tax=0)`
+    from there is no rewording of the change's `f(a, fee=0)`. Such a line replaces a line of the change only
+    if it has all of that line's new words.
     """
     written = [line for line in evidence.written if has_word(evidence.lines[line])]
     missing = (evidence.theirs.added.keys() & everywhere.removed.keys()) - evidence.carried
@@ -44,9 +52,10 @@ def is_addition_lost(evidence: LineEvidence, everywhere: Balance, own_sides: Set
 
 
 def is_only_edited(evidence: LineEvidence) -> bool:
-    """Return whether each missing line remains in other words, and each paragraph's first with all of them.
+    """Return whether the agent has only edited the change's missing lines, so most of their words remain.
 
-    Two agents may write nearly the same function, but they give it different names.
+    The first line of a paragraph must keep all of its new words: two agents may write nearly the same
+    function, but they give it different names.
     """
     shares = _measure_remains(evidence).items()
     return all(
@@ -55,7 +64,10 @@ def is_only_edited(evidence: LineEvidence) -> bool:
 
 
 def has_only_new_values(evidence: LineEvidence, own_sides: Set[bytes]) -> bool:
-    """Return whether the missing lines are there with other numbers or digests, as after a generator."""
+    """Return whether the agent has each of the change's missing lines, but with other numbers or digests.
+
+    That is what running a generator again looks like, as for a lock file.
+    """
     # A value from the agent's own side of a conflict was chosen, and not generated from both sides.
     added = set(map(mask_values, evidence.mine.added.keys() - own_sides))
     return all(mask_values(evidence.lines[line]) in added for line in evidence.unexplained)

@@ -1,4 +1,4 @@
-"""Lists, for each file, the changes of others that an agent's edits lack."""
+"""Lists, for each file that an agent has edited, the other agents' changes that those edits undo."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
@@ -9,7 +9,7 @@ from codeconvoy.workers.merge.history.file_history import FileVersion
 
 
 class Undoing(NamedTuple):
-    """Work of others that one of the agent's files lacks."""
+    """One file in which an agent's edits undo changes of other agents, with those changes."""
 
     path: str
     changes: Sequence[tuple[FileVersion, FileVersion]]
@@ -19,7 +19,7 @@ class Undoing(NamedTuple):
 
 
 def list_undoings(traces: Iterable[Trace]) -> list[Undoing]:
-    """Group traced changes by file."""
+    """Group the traces of undone changes by the agent's file, and return one `Undoing` for each file."""
     files = defaultdict(list)
     for trace in traces:
         files[trace.edited.path].append(trace)

@@ -1,4 +1,7 @@
-"""Finds the changes that an agent undoes as a whole file: by its existence, name, mode or binary content."""
+"""Finds landed changes that an agent undoes at the level of a whole file, and not line by line.
+
+The agent may delete the file or create it again, or change its name, its mode or its binary content.
+"""
 
 from collections.abc import Callable
 from itertools import pairwise
@@ -10,7 +13,10 @@ from codeconvoy.workers.merge.lines.kinds import has_word, strip_lines
 
 
 def find_undone_versions(work: ConcurrentWork, history: History, edited: FileVersion) -> set[int]:
-    """Return the indices of the versions that the agent's file undoes, whatever its lines are."""
+    """Return the indices in `history` of the changes that the agent overrides at the level of the file.
+
+    For example, deleting the file overrides all changes, and a new mode overrides the last change of mode.
+    """
     now = history[-1]
     if edited.entry is None:
         return set(range(1, len(history)))
@@ -28,7 +34,10 @@ def find_undone_versions(work: ConcurrentWork, history: History, edited: FileVer
 
 
 def is_taken_back(work: ConcurrentWork, history: History, index: int, edited: FileVersion) -> bool:
-    """Return whether the agent's file has a name, mode or content that a version has removed."""
+    """Return whether the agent's file is back in the state before the change at `index` in `history`.
+
+    The file has its old name, mode or content again, or is restored with most of its lines after a deletion.
+    """
     old = history[index - 1]
     new = history[index]
     if old.entry is None or edited.entry is None:
@@ -45,7 +54,10 @@ def has_lines(work: ConcurrentWork, history: History, edited: FileVersion) -> bo
 
 
 def reuses_free_name(work: ConcurrentWork, history: History, edited: FileVersion) -> bool:
-    """Return whether the agent has written an ordinary new file, knowing that the old one was renamed."""
+    """Return whether the agent has knowingly written a new file at the old path of a renamed file.
+
+    The rename must be in `work.exempt`, as the agent's own is. Then the new file undoes nothing.
+    """
     now = history[-1]
     if now.entry is None or edited.path == now.path or work.is_deleted(now.path):
         return False
@@ -53,9 +65,10 @@ def reuses_free_name(work: ConcurrentWork, history: History, edited: FileVersion
 
 
 def find_overwritten_rename(work: ConcurrentWork, history: History, edited: FileVersion) -> set[int]:
-    """Return the index of the rename to this path, if the agent seems to have written another file there.
+    """Return the index in `history` of a rename whose file the agent has overwritten; else an empty set.
 
-    No change has written the lines of a renamed file, so their loss would otherwise count as an edit.
+    Suppose that a change renames a.py to b.py, and the agent writes a b.py that lacks most of those lines. No
+    change has written those lines, so their loss would otherwise count as an ordinary edit.
     """
     named = _find_last_name(history)
     if not named or edited.path != history[-1].path or history[min(named) - 1].entry is None:
@@ -67,7 +80,10 @@ def find_overwritten_rename(work: ConcurrentWork, history: History, edited: File
 
 
 def list_contents(history: History) -> list[int]:
-    """Return the indices of the first version and of those that exist: a deletion in between is a rewrite."""
+    """Return the indices of the versions in `history` in which the file exists, and always index 0.
+
+    So a file that was deleted and created again is compared as if it had been rewritten.
+    """
     return [index for index, version in enumerate(history) if not index or version.entry is not None]
 
 

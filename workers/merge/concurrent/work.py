@@ -1,4 +1,4 @@
-"""The input of a comparison: an agent's edits, and the histories of the files that others have changed."""
+"""The input of the search for undone work: an agent's edits, and the histories of the changed files."""
 
 from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
@@ -17,7 +17,7 @@ def make_notice(version: FileVersion) -> Notice:
 
 @dataclass(frozen=True, slots=True)
 class ConcurrentWork:
-    """Some edits, and the changes that have landed while those were being made."""
+    """An agent's edits, together with the changes that landed while the agent was making them."""
 
     edits: Mapping[str, Changed]
     """The edits of the newest snapshot, by path."""
@@ -54,7 +54,7 @@ class ConcurrentWork:
         return path in self.edits and self.edits[path].after is None
 
     def list_histories(self) -> Sequence[History]:
-        """Return each history once, although a renamed file has several paths."""
+        """Return each file's history once, although `histories` lists a renamed file under each path."""
         return list(dict.fromkeys(self.histories.values()))
 
     def read_edited_texts(self) -> list[TextChange]:
@@ -65,7 +65,10 @@ class ConcurrentWork:
         ]
 
     def pair_files(self) -> Iterator[tuple[History, FileVersion]]:
-        """Yield each history whose file is edited, with the agent's version, also under another name."""
+        """Yield the history and the agent's version of each file that both the agent and others changed.
+
+        If the agent has renamed a file, the version has the new path.
+        """
         edits = [edit for edit in self.edits.values() if edit.path in self.histories or edit.before is None]
         renames = find_renames(edits, self.contents)
         sources = set(renames.values())

@@ -1,7 +1,7 @@
-"""Counts what edits add and remove, wherever it is. Code that only moves or is indented cancels out.
+"""Counts the lines that some edits add and remove in total. Code that is only moved or indented cancels out.
 
-Lines alone would hide too much, since `return None` may go in one function and come in another. So each line
-is also counted together with the next one.
+Counting single lines would hide too much, since `return None` may be removed in one function and added in
+another. So each pair of neighbouring lines is counted, too.
 """
 
 from collections import Counter
@@ -45,7 +45,7 @@ class Balance:
 
 
 def list_pairs(lines: Sequence[bytes]) -> list[Pair]:
-    """Return the pairs of lines that are more than brackets."""
+    """Return each pair of neighbouring lines, skipping blank lines and pairs that are only brackets."""
     return [
         Pair(first.strip(), second.strip(), len(indentation(second)) - len(indentation(first)))
         for first, second in pairwise(filter(bytes.strip, lines))
@@ -54,7 +54,10 @@ def list_pairs(lines: Sequence[bytes]) -> list[Pair]:
 
 
 def list_pairs_around(lines: Sequence[bytes], span: range) -> list[Pair]:
-    """Return the pairs that include a line of the span, or the one that bridges an empty span."""
+    """Return the pairs of neighbouring lines that include a line in `span`.
+
+    For an empty span, return the pair of the lines above and below it.
+    """
     start = max(span.start - 1, 0)
     while start > 0 and lines[start].isspace():
         start -= 1

@@ -22,7 +22,10 @@ type Anchors = list[tuple[int, int]]
 
 
 def index_lines(lines: Lines, numbers: Iterable[int]) -> dict[bytes, int]:
-    """Return the numbers of the lines that occur once among the given ones, by their stripped text."""
+    """Map the stripped text of each line in `numbers` to its number, if that text occurs only once there.
+
+    Lines without a word of two characters, such as `}`, are left out.
+    """
     texts = {number: lines[number].strip() for number in numbers}
     counts = Counter(texts.values())
     return {text: number for number, text in texts.items() if counts[text] == 1 and has_long_word(text)}
@@ -39,7 +42,11 @@ def find_anchors(old: Mapping[bytes, int], new: Mapping[bytes, int]) -> Anchors:
 def grow_blocks(
     old: Lines, new: Lines, anchors: Anchors, barriers: Set[int] = frozenset()
 ) -> list[LineSpans]:
-    """Return the blocks around anchors, in the old order. They overlap neither each other nor `barriers`."""
+    """Return the blocks of lines that `old` and `new` share, by extending each anchor up and down.
+
+    An anchor is a line that occurs once in each text. The blocks are in the order of `old`. They overlap
+    neither each other nor `barriers`, which are numbers of lines in `old`.
+    """
     growth = _Growth(old, new, anchors, barriers)
     runs = [growth.grow(*anchor) for anchor in anchors if anchor[0] not in growth.taken_old]
     blocks = runs[:1]

@@ -39,7 +39,7 @@ MAX_SECONDS = 30
 
 
 class MovedBlock(NamedTuple):
-    """Lines of a file in the base, and their place in the mover's files."""
+    """A block of lines that one side of a merge has moved: its file and lines before and after the move."""
 
     source: str
     old: range
@@ -71,7 +71,11 @@ def find_moved_blocks(base: Files, mover: Files, sources: Iterable[str]) -> list
 
 
 def may_have_moved(left: Set[bytes], added: Set[bytes]) -> bool:
-    """Return whether the stripped lines that have left a file may be among the new ones of another."""
+    """Return whether code may have moved from one file to another: two lines, or one distinctive line.
+
+    `left` are the stripped lines that were removed from the first file, and `added` the new ones of the
+    other.
+    """
     if len(left) != 1:
         return len(added & left) >= MIN_LINES
     (line,) = left
@@ -80,7 +84,12 @@ def may_have_moved(left: Set[bytes], added: Set[bytes]) -> bool:
 
 
 def drop_backups(added: Mapping[str, Set[bytes]], older: Set[bytes], stayed: Set[bytes]) -> list[str]:
-    """Return the paths of `added`, except those that share most `older` lines with the source or another."""
+    """Return the paths in `added` that may hold moved code, leaving out those that look like backups.
+
+    `added` has the new lines of each candidate file. `older` has the original lines of the source file, and
+    `stayed` those that the source has now. A candidate is a backup if it has more than half of `older`, and
+    those lines are also in `stayed` or in another candidate.
+    """
     kept = dict(added)
     for path in sorted(added, key=lambda path: -len(added[path] & older)):
         lines = kept.pop(path)

@@ -1,4 +1,4 @@
-"""Finds the names that a side has replaced, so that lines which differ only in these compare as equal."""
+"""Finds the identifiers that some edits have renamed, so that lines can be compared without those renames."""
 
 import re
 from collections import Counter, defaultdict
@@ -17,10 +17,13 @@ type Renames = Mapping[bytes, bytes]
 
 
 def find_renamed_names(changes: Sequence[TextChange], older: Set[bytes], *, is_own: bool) -> Renames:
-    """Return the names that edits replace in the `older` lines.
+    """Return the identifiers that `changes` rename, as a mapping from the old name to the new one.
 
-    A newer line proves nothing: `import a` may replace `import b` because two agents have each added one.
-    For the agent's own edits one line is enough, if the new name is new or the old one has mostly gone.
+    A name counts as renamed if three lines differ only in that name. If the changes are the agent's own
+    (`is_own`), one line is enough, provided that the new name was unused or the old one has lost most uses.
+
+    Only the lines in `older`, which the agent had from its start, are considered. A newer line proves
+    nothing: `import a` may replace `import b` because two agents have each added one.
     """
     balance = Balance(changes)
     removed = _index_by_template(line for line in balance.removed.elements() if line in older)
@@ -43,7 +46,7 @@ def find_renamed_names(changes: Sequence[TextChange], older: Set[bytes], *, is_o
 
 
 def has_mostly_gone(name: bytes, before: Counter[bytes], after: Counter[bytes]) -> bool:
-    """Return whether a name has lost most of its uses. Both versions are counted by `count_names`."""
+    """Return whether a name occurs less than half as often after an edit. `count_names` gives the counts."""
     return 2 * after[name] < before[name]
 
 

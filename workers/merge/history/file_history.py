@@ -17,7 +17,7 @@ _NO_CHANGE = -1
 
 
 class HistoryStep(NamedTuple):
-    """The files of one change."""
+    """One landed change as input for `trace_files`: its number, and the files that it changed."""
 
     number: int
     files: Sequence[Changed]
@@ -39,7 +39,10 @@ type History = tuple[FileVersion, ...]
 
 
 def trace_files(steps: Iterable[HistoryStep], contents: Mapping[str, bytes]) -> dict[str, History]:
-    """Return, for each path that the steps change, the history of the file that has had this path last."""
+    """Return the versions of each file that some changes touch, by path, following renames.
+
+    A renamed file is listed under its old path, too, unless a later change has created another file there.
+    """
     histories: dict[str, list[FileVersion]] = {}
     for number, files in steps:
         renames = find_renames(files, contents)
@@ -86,7 +89,7 @@ class _Deletion(NamedTuple):
 
 
 def find_lacking(texts: Sequence[bytes], edited: bytes) -> set[int]:
-    """Return the versions of a text whose work an edit of the last version takes back.
+    """Return the indices of the versions in `texts` whose changes are undone in the text `edited`.
 
     The edit takes back a version if it removes or rewrites one of its lines, or if it inserts lines at the
     place of a deletion. A version that only moves or repeats lines has none of its own: it is taken back if

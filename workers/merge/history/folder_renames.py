@@ -41,7 +41,10 @@ class SideChanges:
 
     @cached_property
     def compared(self) -> list[Changed]:
-        """The files whose contents show whether they were renamed."""
+        """The deleted and the new files whose contents must be compared to find renames with edits.
+
+        Files that were moved unchanged are left out. The list is empty if there are too many to compare.
+        """
         paired = {*self._exact_renames, *self._exact_renames.values()}
         deleted = [Changed(path, old, None) for path, old in self.deleted.items() if path not in paired]
         added = [Changed(path, None, new) for path, new in self.added.items() if path not in paired]
@@ -89,7 +92,10 @@ class FolderMoves:
     """The files that can't follow, with the reason."""
 
     def without_collisions(self, *sides: Callable[[str], Entry | None]) -> FolderMoves:
-        """Turn each move onto another file into a conflict. `sides` look up a path in the two trees."""
+        """Return these moves, with a conflict in place of each move whose new path another file takes.
+
+        Each of `sides` returns the entry at a path in one side's tree.
+        """
         claims = Counter(self.targets.values())
         targets = {}
         conflicts = dict(self.conflicts)
@@ -113,7 +119,10 @@ def compared_files(ours: SideChanges, theirs: SideChanges) -> Iterator[tuple[str
 
 
 def find_moves(ours: SideChanges, theirs: SideChanges, read: Callable[[str], bytes]) -> FolderMoves:
-    """Return where the new files of both sides belong. `read` returns the content of a blob."""
+    """Return the new path of each file that one side added to a folder which the other side renamed.
+
+    `read` returns the content of a blob.
+    """
     targets = {}
     conflicts = {}
     for side, other in ((ours, theirs), (theirs, ours)):

@@ -1,4 +1,4 @@
-"""Names, in each conflict of a file, the changes that wrote the other side."""
+"""Labels the markers of each conflict in an agent's file with the titles of the conflicting changes."""
 
 from collections.abc import Mapping
 
@@ -10,7 +10,11 @@ from codeconvoy.workers.merge.lines.markers import name_other_sides, take_other_
 def label_conflicts(
     marked: bytes, history: History | None, contents: Mapping[str, bytes], titles: Mapping[int, str]
 ) -> bytes:
-    """Put titles on the closing markers. `contents` are by blob id, and `titles` by the change's number."""
+    """Return a file with each `>>>>>>>` marker followed by the titles of the changes that wrote that side.
+
+    `marked` is the file with conflict markers, and `history` is blamed to find the changes. `contents` has
+    the versions by blob id, and `titles` has the titles by the change's number.
+    """
     theirs, spans = take_other_side(marked)
     if history is None:  # nothing has landed in the file, so the conflict is from a move to this workspace
         return name_other_sides(marked, [titles[BRANCH_CHANGE]] * len(spans))

@@ -1,7 +1,10 @@
-"""The languages that are parsed. Each has one table (`table.Syntax`), for the merge and its static checks.
+"""Detects a file's language, and loads the `table.Syntax` that describes the language's tree-sitter nodes.
 
-To add a language, write its table, list its files here, and add its grammar to the dependencies.
-Tables and grammars are imported on demand, because git starts `convoy merge` once for each file.
+The structural merge uses a `Syntax` to find imports, definitions and lists. The validation of a merged file
+uses it to find the names that the file defines.
+
+To add a language, write its `Syntax`, list its files here, and add its grammar to the dependencies.
+Each `Syntax` and grammar is imported on demand, because git starts `convoy merge` once for each file.
 """
 
 from importlib import import_module
@@ -33,7 +36,7 @@ _FILES = {file: language for language, (_, files) in _LANGUAGES.items() for file
 
 
 def detect_language(path: str) -> str:
-    """Return the language of a file; empty if it has no table."""
+    """Return a file's language by its name or suffix, such as `python`; empty if it is not supported."""
     file = PurePosixPath(path.lower())
     if file.name.endswith(".blade.php"):  # a template, which is one piece of text to PHP's grammar
         return ""

@@ -1,4 +1,4 @@
-"""The tables of C and C++."""
+"""Describes the tree-sitter nodes of C and C++ for merges: which are lists, imports or definitions."""
 
 import re
 

@@ -35,7 +35,7 @@ _BULLET_BELOW = re.compile(rb".*\n(?:[=~-]{3,})?\s*[-*+] ")
 
 
 class ChangelogRelease(NamedTuple):
-    """A release, however its heading is formatted."""
+    """A release as read from its heading in a changelog: its version, and whether it is published."""
 
     version: str = ""
     is_published: bool = False

@@ -1,4 +1,4 @@
-"""The table of C#."""
+"""Describes the tree-sitter nodes of C# for merges: which are lists, imports or definitions."""
 
 from tree_sitter import Node
 

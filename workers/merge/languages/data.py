@@ -1,4 +1,4 @@
-"""The tables of JSON, TOML and YAML."""
+"""Describes the tree-sitter nodes of JSON, TOML and YAML for merges: which are mappings or lists."""
 
 from codeconvoy.workers.merge.languages.table import Syntax, kinds, types
 

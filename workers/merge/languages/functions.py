@@ -29,7 +29,10 @@ class Function(NamedTuple):
 
     @property
     def title(self) -> str:
-        """Such as `Cart.total`. An anonymous function has the first line of the call that gets it."""
+        """The function's name for messages, such as `Cart.total`.
+
+        For an anonymous function, it is the start of the line on which the function begins.
+        """
         if self.name:
             return ".".join((*self.owners, self.name))
         outer = self.node
@@ -39,7 +42,7 @@ class Function(NamedTuple):
 
 
 def list_functions(path: str, content: bytes) -> list[Function]:
-    """Return the functions of a file; none if its language has no table, or it does not parse."""
+    """Return the functions of a file; none if its language is not supported, or it does not parse."""
     if not (language := detect_language(path)):
         return []
     syntax = load_syntax(language)

@@ -1,4 +1,4 @@
-"""The table of Go."""
+"""Describes the tree-sitter nodes of Go for merges: which are lists, imports or definitions."""
 
 import re
 from collections.abc import Iterator, Sequence

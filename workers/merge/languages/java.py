@@ -1,4 +1,4 @@
-"""The table of Java."""
+"""Describes the tree-sitter nodes of Java for merges: which are lists, imports or definitions."""
 
 from collections.abc import Iterator, Sequence
 

@@ -1,4 +1,4 @@
-"""The table of Kotlin."""
+"""Describes the tree-sitter nodes of Kotlin for merges: which are lists, imports or definitions."""
 
 import re
 from collections.abc import Sequence

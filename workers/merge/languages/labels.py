@@ -1,7 +1,8 @@
-"""Helpers for the rules that give a label to each name that a node defines.
+"""Helpers for `Syntax.rules`, which list the names that a tree-sitter node defines, to find duplicates.
 
-A label holds what distinguishes legal duplicates: the parameters of an overload, the receiver of a method,
-the condition of a variant, or the kind of name where types and values have names of their own.
+A rule yields a *label* for each name. Two equal labels in one scope are a duplicate. So a label also holds
+whatever makes a repeated name legal: the parameters of an overload, as in `add(int)`, the receiver of a Go
+method, a Rust `#[cfg]`, or a prefix such as `type` if types and values may share a name.
 """
 
 import re
@@ -33,7 +34,7 @@ name_of = by_field("name")
 
 
 def named(prefix: str = "", *, field: str = "name") -> Rule:
-    """Return the rule of a node with one or several names. `_` does not count as a name."""
+    """Return a rule that yields the names in a syntax node's `field`, each with `prefix`, except `_`."""
 
     def labels(node: Node, marks: Sequence[Node]) -> Iterator[str]:
         names = map(text_of, node.children_by_field_name(field))
@@ -43,7 +44,7 @@ def named(prefix: str = "", *, field: str = "name") -> Rule:
 
 
 def find_names(node: Node | None, kinds: frozenset[str]) -> Iterator[str]:
-    """Yield the names in a pattern that takes a value apart."""
+    """Yield the text of each node of these types at or below `node`, such as `a` and `b` in `a, b = x`."""
     pending = [node] if node is not None else []
     while pending:
         current = pending.pop()
@@ -54,12 +55,12 @@ def find_names(node: Node | None, kinds: frozenset[str]) -> Iterator[str]:
 
 
 def child_text(node: Node, *kinds: str) -> str:
-    """Return the source of the children of some types."""
+    """Return the joined source, without white space, of a node's children that have one of these types."""
     return "".join(text_of(child) for child in node.children if child.type in kinds)
 
 
 def labelled(find: Callable[[Node], str]) -> Rule:
-    """Return the rule of a node with at most one label."""
+    """Return a rule that yields the one name that `find` reads from a node, unless it is empty or `_`."""
     return lambda node, marks: (label for label in [find(node)] if label not in ("", "_"))
 
 

@@ -1,4 +1,7 @@
-"""Recognises the lock files of package managers. A merge of two need not be a set of versions that works."""
+"""Recognises the lock files of package managers, such as uv.lock, by their names.
+
+The structural merge skips them, since the merge of two lock files may list versions that don't work together.
+"""
 
 import re
 

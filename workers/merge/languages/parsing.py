@@ -13,7 +13,7 @@ _CHUNK_BYTES = 4096
 
 
 def parse(syntax: Syntax, source: bytes) -> Node | None:
-    """Return the root of the tree; None if it has an error."""
+    """Parse source with tree-sitter, and return the root node; None after a syntax error or a time-out."""
     parser = syntax.create_parser()
     source = syntax.mask(source)
     deadline = time.thread_time() + MAX_PARSE_SECONDS

@@ -1,4 +1,4 @@
-"""The table of PHP."""
+"""Describes the tree-sitter nodes of PHP for merges: which are lists, imports or definitions."""
 
 from tree_sitter import Node
 

@@ -1,4 +1,7 @@
-"""The table of Ruby, where most declarations are calls."""
+"""Describes the tree-sitter nodes of Ruby for merges: which are lists, imports or definitions.
+
+Many of Ruby's declarations are calls, such as `require` and `attr_reader`, and are recognised by their name.
+"""
 
 from collections.abc import Iterator, Sequence
 

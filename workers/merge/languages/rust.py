@@ -1,4 +1,4 @@
-"""The table of Rust."""
+"""Describes the tree-sitter nodes of Rust for merges: which are lists, imports or definitions."""
 
 from collections.abc import Iterator, Sequence
 

@@ -1,4 +1,7 @@
-"""The table of Swift. Its grammar calls structures, enumerations and extensions classes, too."""
+"""Describes the tree-sitter nodes of Swift for merges: which are lists, imports or definitions.
+
+In this grammar, a struct, an enum and an extension are each a `class_declaration`, too.
+"""
 
 import re
 from collections.abc import Sequence

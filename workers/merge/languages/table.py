@@ -1,4 +1,4 @@
-"""The form of the table that describes a language."""
+"""Defines `Syntax`, which each supported language fills in to describe its tree-sitter nodes for merges."""
 
 from collections.abc import Callable, Mapping, Sequence
 from enum import Enum, auto
@@ -11,7 +11,7 @@ from codeconvoy.workers.merge.languages.labels import Rule
 
 
 class ItemKind(Enum):
-    """The kind of an item, which selects the rules for it."""
+    """The kind of a syntax node's child, such as an import. It decides which merge rules apply."""
 
     IMPORT = auto()
     DEFINITION = auto()
@@ -29,7 +29,10 @@ class ItemKind(Enum):
 
 
 class Syntax(NamedTuple):
-    """The table of one language. The strings in its collections are types of tree-sitter nodes."""
+    """Describes one language for merges: which tree-sitter nodes are lists, define names or open scopes.
+
+    The strings in its collections are types of tree-sitter nodes, such as `function_definition`.
+    """
 
     package: str
     """The package of the grammar, imported when it is needed."""

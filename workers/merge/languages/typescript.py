@@ -1,4 +1,4 @@
-"""The table of JavaScript and TypeScript."""
+"""Describes the tree-sitter nodes of JavaScript and TypeScript for merges: lists, imports and definitions."""
 
 from collections.abc import Iterator, Sequence
 

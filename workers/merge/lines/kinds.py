@@ -36,17 +36,17 @@ def strip_lines(text: bytes) -> list[bytes]:
 
 
 def has_word(line: bytes) -> bool:
-    """Return whether a line is more than brackets. The loss of `x = y` is lost work."""
+    """Return whether a line has a letter or a digit, and so is more than brackets or punctuation."""
     return _LETTER.search(line) is not None
 
 
 def has_long_word(line: bytes) -> bool:
-    """Return whether a line can show where code has moved. `x = y` can't, since it may occur anywhere."""
+    """Return whether a line has a word of two or more characters. `x = y` is too common to show a move."""
     return LONG_WORD.search(line) is not None
 
 
 def is_distinctive(line: bytes) -> bool:
-    """Return whether two authors are unlikely to write a line alike."""
+    """Return whether a line has at least two words, so that two authors are unlikely to both write it."""
     return _TWO_WORDS.search(line) is not None
 
 
@@ -73,7 +73,7 @@ def is_blank(lines: Lines, number: int) -> bool:
 
 
 def begins_definition(lines: Lines, number: int) -> bool:
-    """Return whether a line is not indented, and begins a paragraph."""
+    """Return whether a line seems to start a top-level definition: unindented, after a blank line."""
     return is_blank(lines, number - 1) and not is_blank(lines, number) and not indentation(lines[number])
 
 

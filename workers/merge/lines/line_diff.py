@@ -18,7 +18,7 @@ class LineSpans(NamedTuple):
 def hunks(
     before: bytes, after: bytes, nearby: int = 0, flags: DiffOption = DiffOption.NORMAL
 ) -> list[LineSpans]:
-    """Return the edits of a text. Those with up to `nearby` lines between them are joined."""
+    """Return the hunks of git's diff of two texts. Hunks up to `nearby` lines apart are joined."""
     patch = pygit2.Patch.create_from(
         before, after, flag=DiffOption.FORCE_TEXT | flags, context_lines=0, interhunk_lines=nearby
     )

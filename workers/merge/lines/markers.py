@@ -1,4 +1,4 @@
-"""How a conflict with the work of others looks in an agent's checkout.
+"""Writes and reads the conflict markers in an agent's checkout, from `<<<<<<< yours` to `>>>>>>> others`.
 
 A text gets git's conflict markers. A file that can't hold markers stays as the others have left it, and the
 agent's version is set aside as `NAME~yours`. Either way the agent has to act before it can undo their work.
@@ -49,7 +49,7 @@ def conflicts_by_line(content: bytes) -> dict[int, str]:
 
 
 def new_marker(content: bytes, sides: Sequence[bytes]) -> str:
-    """Return the first conflict marker, with any label, that no side holds; empty if there is none."""
+    """Return the first `<<<<<<<` or `>>>>>>>` line of `content` that is in none of `sides`; else empty."""
     known = {line for side in sides for line in _MARKER.findall(side)}
     return next((ascii(line)[2:-1] for line in _MARKER.findall(content) if line not in known), "")
 
@@ -66,7 +66,10 @@ def take_own_side(content: bytes) -> bytes:
 
 
 def blank_other_side(content: bytes) -> bytes:
-    """Return a text that may parse, with the agent's side of each conflict, and the same line numbers."""
+    """Return a file with only the agent's side of each conflict, so that a parser can read it.
+
+    Blank lines replace the markers and the other side, so all line numbers stay the same.
+    """
 
     def blank(region: re.Match[bytes]) -> bytes:
         return b"\n" + region["mine"] + b"\n" * (region[0].count(b"\n") - region["mine"].count(b"\n") - 1)
@@ -90,7 +93,7 @@ def drop_settled(content: bytes) -> bytes:
 
 
 def take_other_side(content: bytes) -> tuple[bytes, list[range]]:
-    """Return the text with the others' side of each conflict, and the lines that each side takes in it."""
+    """Resolve each conflict in favour of the others. Return the text, and each conflict's lines in it."""
     spans = []
     line = 0
     position = 0
@@ -103,7 +106,10 @@ def take_other_side(content: bytes) -> tuple[bytes, list[range]]:
 
 
 def name_other_sides(content: bytes, labels: Sequence[str]) -> bytes:
-    """Give the others' side of each conflict its label. An empty one, or an earlier one, changes nothing."""
+    """Replace `others` in each conflict's `>>>>>>> others` with a label, one for each conflict in order.
+
+    A marker stays as it is if its label is empty, or if it has been labelled before.
+    """
     remaining = iter(labels)
 
     def name(region: re.Match[bytes]) -> bytes:
@@ -114,7 +120,11 @@ def name_other_sides(content: bytes, labels: Sequence[str]) -> bytes:
 
 
 def aside_of(path: str, blocking_file: str = "") -> str:
-    """Return the place for an agent's file that can't have its path. `blocking_file` is a file above it."""
+    """Return the path at which an agent's version of a conflicting file is set aside: `PATH~yours`.
+
+    If the file `a` is in the way of the agent's `a/b.py`, then `a` is the `blocking_file`, and the result is
+    `a~yours/b.py`.
+    """
     top = blocking_file or path
     return f"{top}{_ASIDE}{path.removeprefix(top)}"
 

@@ -1,4 +1,4 @@
-"""git's merge of two sides of a file as far as it goes: what git can't merge becomes regions."""
+"""Merges a file with git, and splits the result into the merged text and the numbered conflicting regions."""
 
 from codeconvoy.schemas.errors import AgentError
 from codeconvoy.workers.merge.lines.regions import PartialMerge, Region, is_binary_to_git, lines
@@ -18,10 +18,10 @@ _UNENDED = b"!"
 
 
 def partial_merge(sides: Sides) -> PartialMerge:
-    """git's merge of two sides, with the regions that it could not merge.
+    """Merge a file with git, and return the merged text together with the regions that still conflict.
 
     Raises:
-        AgentError: regions don't suit it: deletions, binary files, too many or too large regions.
+        AgentError: the file is deleted or binary, or the conflicts are none, too many or too large.
     """
     if sides.ours is None or sides.theirs is None:
         raise AgentError("one side deleted the file")

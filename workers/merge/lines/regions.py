@@ -46,7 +46,10 @@ class PartialMerge:
         return b"".join(parts)
 
     def refusal(self, content: bytes) -> str:
-        """Return why a content is refused as the result of this merge; empty if it is accepted."""
+        """Return why `content` is refused as the resolved file; empty if it is accepted.
+
+        It is refused if it has a new conflict marker, or changes lines outside of the conflicting regions.
+        """
         known = {line for side in self.sides for line in _MARKERS.findall(side)}
         marker = next((line for line in _MARKERS.findall(content) if line not in known), None)
         if marker is not None:
@@ -54,8 +57,7 @@ class PartialMerge:
         return self.strays(content)
 
     def strays(self, content: bytes) -> str:
-        """Describe where a content differs from this merge outside of its regions. Return "" if it does
-        not."""
+        """Describe where `content` changes lines outside of the conflicting regions; empty if it does not."""
         first, *between = self.texts
         if not content.startswith(first):
             return "it changes lines before the first conflicting region"

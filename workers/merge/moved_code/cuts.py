@@ -1,4 +1,7 @@
-"""Finds the lines that a moved block has become in the editor's version of its file."""
+"""Finds a moved block of code in the side of a merge that has edited the block at its old place.
+
+That side is the *editor*. A *cut* is the range of the editor's lines that is pasted at the block's new place.
+"""
 
 from bisect import bisect_left
 from collections import Counter
@@ -33,7 +36,11 @@ class Alignment:
         self.inserted = {number for span in insertions for number in span}
 
     def locate(self, position: int) -> range:
-        """Return the new lines at a position: none, an insertion, or those that could lie on either side."""
+        """Return the range of the edited text that corresponds to the gap above the old line `position`.
+
+        The range is empty if the gap maps to one place. Otherwise it holds the lines that were inserted
+        there, or the rewritten lines that could belong either above or below the gap.
+        """
         index = bisect_left(self.hunks, position, key=lambda hunk: hunk.old.stop)
         if index == len(self.hunks):
             return _at(position + len(self.new) - len(self.old))
@@ -45,7 +52,10 @@ class Alignment:
         return self._split(hunk, position)
 
     def locate_start(self, position: int) -> int:
-        """Return where a line is now, with the new lines that begin its paragraph, such as a decorator."""
+        """Return the number of an old line in the edited text.
+
+        If the line began a paragraph, and new lines such as a decorator now do, return the first of those.
+        """
         located = self.locate(position).stop
         start = located
         while start - 1 in self._added and not is_blank(self.new, start - 1):
@@ -53,7 +63,10 @@ class Alignment:
         return start if is_blank(self.old, position - 1) and is_blank(self.new, start - 1) else located
 
     def locate_gap(self, position: int) -> int:
-        """Return the place for further lines at a position, so that they cut no definition in two."""
+        """Return where to insert lines in the edited text that belong above the old line `position`.
+
+        The place is moved down past new, deeper indented lines, so that no definition is cut in two.
+        """
         gap = self.locate_start(position)
         depth = _next_depth(self.old, position)
         while _next_depth(self.new, gap) > depth and (gap in self._added or is_blank(self.new, gap)):
@@ -125,7 +138,9 @@ def _at(position: int) -> range:
 
 
 def find_cuts(edit: Alignment, blocks: Sequence[range], *, is_deleted: bool) -> Iterator[LineSpans]:
-    """Yield each block with the editor's lines for it. Leave it out if an edit has blurred its border.
+    """Yield the old and the edited lines of each block that one side has moved, and the other has edited.
+
+    A block is left out if an edit crosses its border, so that it is unclear where the block begins or ends.
 
     Args:
         edit: the file in the base, and the editor's version.
@@ -156,10 +171,15 @@ def find_cuts(edit: Alignment, blocks: Sequence[range], *, is_deleted: bool) -> 
 def find_new_definitions(
     path: str, edit: Alignment, cuts: Mapping[range, Lines], *, is_deleted: bool
 ) -> Iterator[tuple[range, list[range]]]:
-    """Yield each new definition that has to leave the file, and the cuts that it can join, the best first.
+    """Yield the definitions that one side added to a file, and that must go along with code the other moved.
 
-    It joins its users, unless the staying code names it or defines what it needs: that import would be
-    circular. If the file is deleted, it may also join a neighbour. `cuts` has the new file of each cut.
+    Suppose that one side moves `class Cart` to cart.py, while the other adds a helper to shop.py and calls it
+    in `Cart`. The helper then moves to cart.py, too. It stays if the code in shop.py names the helper, or
+    defines a name that the helper needs and cart.py lacks, since that import would be circular. If the old
+    file is deleted, a definition may also go along with a neighbouring block.
+
+    Each result has the definition's lines, and the blocks that it can go along with, the best first. `cuts`
+    maps the edited lines of each moved block to the content of the block's new file.
     """
     new = edit.new
     staying = set(range(len(new))).difference(*cuts)

@@ -15,7 +15,7 @@ lazy from codeconvoy.workers.merge.languages.functions import list_functions
 
 
 def describe_deletions(files: Mapping[str, Sides]) -> dict[str, str]:
-    """Return the reason for a conflict in each file to which a deleted function has moved."""
+    """Return a conflict's reason for each file to which one side moved a function that the other deleted."""
     base, ours, theirs = (read_version(files, side) for side in range(3))
     names = defaultdict(list)
     for target, name in (*_find_deleted(base, ours, theirs), *_find_deleted(base, theirs, ours)):

@@ -1,4 +1,4 @@
-"""Makes the moves of each side in the base and in the other side, too."""
+"""Repeats one side's moves of code in the base and in the other side, so that git can merge edits of it."""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -36,7 +36,11 @@ class _Transfer(NamedTuple):
 
 
 def rewrite_sides(files: Mapping[str, Sides]) -> tuple[dict[str, Sides], dict[str, str]]:
-    """Return new sides whose ordinary merge carries edits to moved code, and what each file still lacks."""
+    """Repeat each side's moves of code in the base and in the other side, so that git can merge the files.
+
+    Return the new three versions of each affected file, and by path the problems that remain, such as a
+    missing import.
+    """
     base, ours, theirs = (read_version(files, side) for side in range(3))
     flaws: dict[str, str] = {}
     blocks = [*_repeat_moves(base, ours, theirs, flaws), *_repeat_moves(base, theirs, ours, flaws)]

@@ -31,7 +31,7 @@ class Import(NamedTuple):
         return self.item.split()[-1].partition(".")[0]
 
     def relocate(self, source: str, target: str) -> Import:
-        """Return the import as another file has to spell it."""
+        """Return this import of the file `source` with its relative path adapted to the file `target`."""
 
         def resolve(path: str) -> str:
             return posixpath.relpath(f"/{source}/../{path}", f"/{target}/..")
@@ -48,7 +48,7 @@ class Import(NamedTuple):
 
 
 def read_imports(text: str) -> dict[Import, re.Match[str]]:
-    """Return the statement of each import, in the order of the text."""
+    """Map each imported name of a file to the regex match of its import statement, in text order."""
     statements = sorted((found for form in _STATEMENTS for found in form.finditer(text)), key=re.Match.start)
     return {
         Import(one["head"], item, one["tail"].rstrip()): one for one in statements for item in _items(one)

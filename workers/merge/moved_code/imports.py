@@ -1,4 +1,8 @@
-"""Lets the imports of an edit follow it to another file, and finds the names that are still missing there."""
+"""Adapts imports when a merge carries one side's edit to code that the other side has moved to another file.
+
+The *editor* is the side with the edit, and the *mover* is the other. A name that the edit uses, and that
+can't be imported at the new place, is reported as a flaw of the merge.
+"""
 
 import ast
 import re
@@ -23,7 +27,12 @@ _TYPE = re.compile(r"Literal\[.*?\]|(?<![\w.])(\w+)")
 def follow_renames(
     source: str, paths: Collection[str], sides: Sequence[dict[str, Lines]], uncut: tuple[Lines, Lines]
 ) -> None:
-    """Give the mover's new imports and exports the names that the editor has changed in `source`."""
+    """Apply one side's renames of top-level names to the imports and exports that a move has added.
+
+    Suppose that one side moves `Cart` out of `source` and imports it there, while the other renames it to
+    `Basket`. The new import then names `Basket`. The `paths` in all three `sides` are changed in place.
+    `uncut` has the base's and the renaming side's version of `source` before the move.
+    """
     language = detect_language(source)
     if not _has_imports(language):
         return
@@ -57,7 +66,10 @@ def follow_imports(
     editor: dict[str, Lines],
     uncut: tuple[Lines, Lines],
 ) -> dict[str, str]:
-    """Adapt the editor's imports to the moves out of one file. Return what each file still lacks.
+    """Add the imports that one side's edits need to the files to which the other side has moved the code.
+
+    Imports that are no longer needed are removed. Return, by path, a description of the names that a file
+    still lacks.
 
     Args:
         source: the file that the code has left.
@@ -104,7 +116,11 @@ def follow_imports(
 
 
 def find_missing(path: str, source: Lines, edited: Lines, moved: Lines = (), base: Lines = ()) -> set[str]:
-    """Return the names of the editor's `source` that its edits use in a file, and that this file lacks."""
+    """Return the names that an edit uses after it was carried to the file `path`, and that this file lacks.
+
+    Only names count that the edit's original file, `source`, defines or imports. `edited`, `moved` and `base`
+    are the versions of `path` with the edit, on the side that moved the code, and in the base.
+    """
     if not _has_imports(detect_language(path)) or edited == moved:
         return set()
     bound = find_bound(path, edited) | find_bound(path, moved)
@@ -113,7 +129,10 @@ def find_missing(path: str, source: Lines, edited: Lines, moved: Lines = (), bas
 
 
 def describe_missing(source: str, names: Set[str], files: Files) -> str:
-    """Name what a file lacks. One of the `files` may define it, and may be the wrong place for it."""
+    """Return a conflict's reason that lists the `names` that code lacks after it left `source`.
+
+    If one of `files` defines a name, the reason names that file. Otherwise it reports a missing import.
+    """
     to_parse = [path for path, lines in files.items() if any(name in _decode(lines) for name in names)]
     homes = {name: path for path in to_parse for name in names & find_defined(path, files[path])}
     flaws = [f"{name} is used here, but defined in {path}" for name, path in sorted(homes.items())]
@@ -145,7 +164,7 @@ def _filled(lines: Lines) -> Lines:
 
 
 def find_bound(path: str, lines: Lines) -> set[str]:
-    """Return the names of a file that another one can use only with an import."""
+    """Return the top-level names that a file defines or imports, which other files must import to use."""
     if not _has_imports(language := detect_language(path)):
         return set()
     return outermost_names(language, b"".join(lines)) | {one.name for one in read_imports(_decode(lines))}

@@ -13,9 +13,11 @@ _DECLARATION = re.compile(rb"([ \t]*)((?:export(?: default)?|pub(?:\(\w+\))?) )?
 
 
 def restyle(old: Lines, edited: Lines, moved: Lines) -> tuple[Lines, Lines] | None:
-    """Return the base's and the editor's version of a block in the style of the mover's.
+    """Give a block the indentation, line endings and `export` or `pub` that it got when one side moved it.
 
-    Return None if a new line of the editor has less indentation than the mover has removed.
+    `old` is the block in the base, `edited` is the other side's version, and `moved` is the block at its new
+    place. Return `old` and `edited` in the style of `moved`. Return None if a new line of `edited` has less
+    indentation than the move has removed.
     """
     removed, added = _find_shift(old, moved)
     if not all(line.startswith(removed) or line.isspace() for line in set(edited) - set(old)):

@@ -21,7 +21,11 @@ from codeconvoy.workers.merge.sides import Sides
 
 
 class StrandedEdit(NamedTuple):
-    """An edit that could not follow moved code, and that its conflict markers alone don't explain."""
+    """An edit of moved code that could not be merged at the code's new place, with its diff for the agent.
+
+    The diff is needed because the edit's original lines are not at that place, so the conflict markers alone
+    don't show what the edit changed.
+    """
 
     source: str
     """The file in which the edit was made: by the program if `is_yours`, and otherwise by others."""
@@ -35,10 +39,14 @@ class StrandedEdit(NamedTuple):
 def strand_edits(
     source: str, original: bytes, sides: Sides, targets: Mapping[str, bytes], *, is_yours: bool
 ) -> tuple[bytes, dict[str, bytes], list[StrandedEdit]]:
-    """Return the editor's file without such edits, the targets that get them, and the edits to quote.
+    """Take edits of moved code out of `source`, and insert them as conflicts at the code's new place.
 
-    `sides` are the base's, the mover's and the editor's version of `source`, without the code whose edits
-    have followed. `original` is its whole base, and `targets` are the merged files that hold its code.
+    `sides` has three versions of `source`: the base, the side that moved the code, and the side that edited
+    it. They lack the code whose edits could be merged. `original` is the whole base of `source`, and
+    `targets` are the merged files that now hold its code.
+
+    Return the edited `source` without those edits, the targets that have got conflict markers, and the edits
+    whose diff has to be shown to the agent.
     """
     whole, old, kept, new = (split_lines(text or b"") for text in (original, *sides))
     files = {path: [*split_outside_conflicts(text), b""] for path, text in targets.items()}

@@ -1,4 +1,7 @@
-"""Merges three trees by the rule `moves`."""
+"""Merges three git trees so that one side's edits follow the code that the other side has moved.
+
+This is the merge rule `moves`.
+"""
 
 import logging
 from collections.abc import Callable, Collection
@@ -44,7 +47,11 @@ def may_follow_moves(terms: Terms) -> bool:
 
 
 def may_miss_moves(tree: MergedTree) -> bool:
-    """Return whether a merge conflicts, or has lines that both sides remove: one may only have moved them."""
+    """Return whether an ordinary merge may have overlooked moved code, so `merge_moved_code` is worth a try.
+
+    The signs are a conflict, lines that both sides remove (one side may only have moved them), or removed
+    lines in a merge that has used the rule `insertions`.
+    """
     if MergeRule.INSERTIONS in tree.rules and any(map(_removes_lines, tree.shared)):
         return True
     is_reformatted = MergeRule.LAYOUT in tree.rules
@@ -66,7 +73,8 @@ def _both_remove_lines(sides: Sides) -> bool:
 def merge_moved_code(trees: Trees, read: Read, *, follows_deletions: bool = False) -> MergedTree | None:
     """Return git's merge, with the edits of moved code at its new place; None if there are no such edits.
 
-    Unless it `follows_deletions`, a function that one side deletes and the other moves is a flaw.
+    If one side deletes a function that the other moves, that is reported in the result's `flaws`. With
+    `follows_deletions`, the function is deleted at its new place instead.
     """
     paths = {path for tree in trees for path in tree if len({side.get(path) for side in trees}) > 1}
     if len(paths) > MAX_FILES:

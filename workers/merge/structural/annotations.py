@@ -34,7 +34,10 @@ class Annotation(NamedTuple):
 
     @property
     def is_inert(self) -> bool:
-        """Whether it is known to concern only its own declaration. Any other may register it somewhere."""
+        """Whether the annotation is known to affect only its own declaration, as `@property` does.
+
+        Any other one, such as `@app.get`, may register the declaration somewhere.
+        """
         return bool(_INERT.fullmatch(self.name))
 
 

@@ -1,4 +1,8 @@
-"""Refuses two additions that claim one value, tag, route or label under different names."""
+"""Refuses a merge in which both sides give one value, tag, route or label to different members of a list.
+
+For example, one side adds `NOT_FOUND = 4` to an enum, and the other adds `TIMEOUT = 4`. Such a value, which
+only one member may have, is called a *claim*.
+"""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -43,7 +47,7 @@ class _Claim(NamedTuple):
 
 
 def check_claims(syntax: Syntax | None, base: Sequence[Item], slots: Sequence[Slot]) -> None:
-    """Refuse a claim that each side gives to another member.
+    """Raise `Unmergeable` if the two sides give one value, tag, route or label to different members.
 
     Args:
         syntax: None for prose.

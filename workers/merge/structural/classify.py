@@ -1,4 +1,7 @@
-"""Gives each item its kind, name and rank, from the table of its language and from its position."""
+"""Classifies the children of a syntax node for the structural merge, as imports, fields and so on.
+
+Each child also gets the name by which it is matched between versions, and a rank that orders insertions.
+"""
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
@@ -58,7 +61,7 @@ def classify(syntax: Syntax, parent: Node, list_type: str, items: Sequence[Item]
 
 
 def core(syntax: Syntax, node: Node) -> Node:
-    """Return what a node declares or does, without decorators, `export` or a semicolon."""
+    """Return the declaration or expression in a syntax node, without decorators, `export` or semicolon."""
     while node.type in syntax.wrappers and (
         inner := [child for child in node.named_children if not child.is_extra]
     ):
@@ -92,7 +95,7 @@ def class_header(body: Node) -> bytes:
 
 
 def target(syntax: Syntax, node: Node) -> bytes:
-    """Return the name that a node defines or assigns, or else its first part."""
+    """Return the name that a syntax node defines or assigns, or else the text of its first child."""
     if find := syntax.targets.get(node.type):
         return find(node).encode()
     return field(node, *_NAME_FIELDS) or (node.named_children or [node])[0].text or b""

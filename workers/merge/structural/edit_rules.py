@@ -1,4 +1,6 @@
-"""Names the rule that allows each pair of edits in one list, or refuses the pair.
+"""Decides which `MergeRule` allows two touching edits of one list, such as two imports added at one place.
+
+A list is the children of a syntax node. If no rule allows a pair of edits, the merge is refused.
 
 Edits with an unchanged line between them need no rule, since git would merge them too.
 """
@@ -57,7 +59,9 @@ class _Edit(NamedTuple):
 
 
 def rules_for(syntax: Syntax, base: ItemList, ours: Matching, theirs: Matching) -> Iterator[MergeRule]:
-    """Yield the rules that the merge of a list needs, apart from those within its items.
+    """Yield the `MergeRule` for each pair of touching edits that the two sides made to a node's children.
+
+    If both sides edit the inside of one child, the rules for that come from the merge of that child.
 
     Raises:
         Unmergeable: no rule allows a pair of edits.

@@ -51,7 +51,7 @@ def check_independent(syntax: Syntax, ours: Sequence[Item], theirs: Sequence[Ite
 
 
 def check_variables(syntax: Syntax, functions: Sequence[Node]) -> None:
-    """Refuse a function in which both sides introduce one variable with different values."""
+    """Raise `Unmergeable` if both sides add a variable of one name to a function, with different values."""
     base, ours, theirs = (_assignments(syntax, _walk(syntax, node.children)) for node in functions)
     for name in sorted((ours.keys() & theirs.keys()) - base.keys()):
         if ours[name] != theirs[name]:
@@ -61,7 +61,11 @@ def check_variables(syntax: Syntax, functions: Sequence[Node]) -> None:
 def check_callers(
     syntax: Syntax, parents: Sequence[Node], versions: Sequence[ItemList], slots: Sequence[Slot]
 ) -> None:
-    """Refuse to shift a new parameter that its side passes by position in this file."""
+    """Raise `Unmergeable` if the merge shifts a new parameter that a call in this file passes by position.
+
+    For example, both sides append a parameter to `f(a)`, so theirs becomes the third, but they call `f(1,
+    2)`.
+    """
     kinds = (ItemKind.PARAMETER, ItemKind.POSITIONAL)
     merged = [slot for slot in slots if slot.item.kind in kinds]
     for side in (OURS, THEIRS):
@@ -78,7 +82,10 @@ def check_callers(
 
 
 def check_repeated_work(slots: Sequence[Slot]) -> None:
-    """Refuse two new overloads or comments that are versions of one text. No name reveals those."""
+    """Raise `Unmergeable` if both sides add an overload or a comment, and the two share three lines.
+
+    They are probably the same work done twice. The search for duplicate names would not find that.
+    """
     added = [
         slot
         for slot in slots
@@ -93,7 +100,7 @@ def check_repeated_work(slots: Sequence[Slot]) -> None:
 
 
 def check_sections(versions: Sequence[ItemList], slots: Sequence[Slot]) -> None:
-    """Refuse to put a new member under another `private` or `#if` than its side has chosen."""
+    """Raise `Unmergeable` if the merge would move a new member under another `private:` or `#if`."""
     merged = list(_sections(slot.item for slot in slots))
     for side in (OURS, THEIRS):
         own = dict(zip(versions[side].items, _sections(versions[side].items), strict=True))

@@ -41,7 +41,11 @@ _ORDERING = re.compile(rb"Ord\b|Encode|Borsh|Pod\b")
 
 
 def is_independent(syntax: Syntax, item: Item) -> bool:
-    """Return whether a member is known not to affect its neighbours. Statements have rules of their own."""
+    """Return whether an import, definition or field is known to mean the same whatever is added beside it.
+
+    A plain function does, but `from a import *` does not. Statements always count as independent here, since
+    they have merge rules of their own.
+    """
     if item.node is None:
         return True
     node = core(syntax, item.node)

@@ -19,7 +19,7 @@ class Unmergeable(Exception):
     """No rule resolves the conflict. The message gives the reason."""
 
     def added_to(self, reason: str) -> str:
-        """Return the reason of git's conflict, followed by this one."""
+        """Return `reason`, which describes git's conflict, followed by this error's message if it has one."""
         if self.args:
             return f"{reason}: {self}"
         return reason
@@ -27,7 +27,10 @@ class Unmergeable(Exception):
 
 @dataclass(eq=False)
 class Item:
-    """One unit in one version of a file. Its bytes are `gap`, `comments`, `text`, `separator` and `tail`."""
+    """A child of a syntax node, or a sentence, in one version of a file, with its white space and comments.
+
+    Its bytes in the file are `gap`, `comments`, `text`, `separator` and `tail`, in this order.
+    """
 
     kind: ItemKind
     gap: bytes
@@ -75,7 +78,7 @@ class Item:
 
 
 class Slot(NamedTuple):
-    """A place in the merged list, with the item that each version has for it."""
+    """One member of a merged list, with its item in the base, in ours and in theirs; None if one lacks it."""
 
     base: Item | None
     ours: Item | None
@@ -101,7 +104,7 @@ def count_words(text: bytes) -> Counter[bytes]:
 
 
 def pick(base: bytes, ours: bytes, theirs: bytes) -> bytes | None:
-    """Return the side that has changed, or None if both have changed in different ways."""
+    """Merge a value as a whole: return the side that differs from the base, or None if the sides conflict."""
     if ours == base:
         return theirs
     if theirs in (base, ours):

@@ -1,4 +1,4 @@
-"""Writes a merged list: chooses the white space between its items, and the commas."""
+"""Writes the merged children of a syntax node as text, choosing the white space and commas between them."""
 
 from collections.abc import Sequence
 from functools import cached_property

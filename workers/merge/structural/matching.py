@@ -25,7 +25,7 @@ class ItemHunk(NamedTuple):
 
 
 class Matching(NamedTuple):
-    """The correspondence between the base's items and those of one side."""
+    """How one side has changed a syntax node's children: which it kept, and which runs it replaced."""
 
     kept: dict[int, Item]
     """The items that still exist, edited or not, by their index in the base."""

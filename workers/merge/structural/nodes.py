@@ -62,7 +62,7 @@ _SHORT_LINES = 5
 
 
 class TreeMerge:
-    """One merge of a file's base, ours and theirs."""
+    """Merges three versions of one source file by their syntax trees, and records the rules used."""
 
     def __init__(self, syntax: Syntax, sources: Sequence[bytes], newline: bytes) -> None:
         self.rules: set[MergeRule] = set()

@@ -48,7 +48,9 @@ _SAME_LINE = -1_000
 
 
 def merge_prose(texts: Sequence[bytes], line_break: bytes) -> bytes:
-    """Merge base, ours and theirs. `line_break` includes the indentation of the first line.
+    """Merge three versions of a text sentence by sentence. `texts` are the base, ours and theirs.
+
+    `line_break` is a newline, followed by the indentation of the text's first line.
 
     Raises:
         Unmergeable: both sides change one sentence.
@@ -58,7 +60,11 @@ def merge_prose(texts: Sequence[bytes], line_break: bytes) -> bytes:
 
 
 def prose_rules(texts: Sequence[bytes]) -> set[MergeRule]:
-    """Return the rules that a merge of prose needs. The doctests of one text are one program."""
+    """Return the merge rules to report for three versions of a text: `prose`, and perhaps `statements`.
+
+    `statements` is added if both sides change the `>>>` lines differently, since the doctests of one text run
+    as one program.
+    """
     base, ours, theirs = (_DOCTEST.findall(text) for text in texts)
     has_code = len({tuple(base), tuple(ours), tuple(theirs)}) == len(texts)
     if has_code:

@@ -27,7 +27,9 @@ _SORT_KEYS: tuple[Callable[[bytes], tuple[bool, bool, bytes]], ...] = (
 
 
 def combine(versions: Sequence[ItemList], ours: Matching, theirs: Matching) -> list[Slot]:
-    """Return the merged list. Of two insertions at one place, ours comes first.
+    """Put the children of a syntax node that the two sides have kept and added into one order.
+
+    If both insert at one place, ours usually comes first. Imports and entries that were sorted stay sorted.
 
     Raises:
         Unmergeable: the edits overlap, or both sides add one name.

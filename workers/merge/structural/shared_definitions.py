@@ -1,4 +1,7 @@
-"""Finds the definitions that both sides have changed, whose merge the later author has to confirm."""
+"""Finds the top-level functions and classes that both sides of a structural merge have changed.
+
+The agent whose work lands later has to confirm the merge of those.
+"""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -18,8 +21,8 @@ _MAX_TITLE = 60
 def shared_definitions(syntax: Syntax, versions: Sequence[Sequence[Item]], merged: bytes) -> tuple[str, ...]:
     """Name the definitions that both sides have changed, given the top-level items of base, ours and theirs.
 
-    Items with one name count as one definition, so a new overload is a change of its function. A rename
-    is none, unless the `merged` file has new uses of the old name: it adds nothing that could be overlooked.
+    Items with one name count as one definition, so a new overload is a change of its function. A mere rename
+    of an identifier does not count as a change, unless the `merged` file has new uses of the old name.
     """
     base, *sides = versions
     ours, theirs = (dict(_changed(base, side, merged)) for side in sides)

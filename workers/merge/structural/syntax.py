@@ -34,7 +34,7 @@ def is_leaf(node: Node) -> bool:
 
 
 def split(syntax: Syntax, source: bytes, parent: Item) -> ItemList:
-    """Return the items of a node.
+    """Split a syntax node into an `Item` for each child, and the text around them, such as brackets.
 
     Raises:
         Unmergeable: there are too many.
@@ -72,7 +72,10 @@ def split(syntax: Syntax, source: bytes, parent: Item) -> ItemList:
 
 
 def detach_moved_comments(versions: Sequence[ItemList]) -> list[ItemList]:
-    """Make an item of each comment that is above different items in the versions: it heads a section."""
+    """Turn a comment into an item of its own if it is above different members in the three versions.
+
+    Such a comment is the heading of a section, and must not move along with the member below it.
+    """
     owners: list[dict[bytes, set[bytes]]] = [{} for _ in versions]
     for by_comment, listing in zip(owners, versions, strict=True):
         for item in listing.items:

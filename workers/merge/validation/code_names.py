@@ -71,7 +71,7 @@ def read_names(
 
 
 def read_uses(language: str, content: bytes) -> frozenset[str]:
-    """Return the names that a file uses, without those that it imports, and without members of something."""
+    """Return the identifiers in a file, except in its imports and after a dot: `a.b` only uses `a`."""
     pending = _roots(load_syntax(language), content)
     uses = set[str]()
     while pending:

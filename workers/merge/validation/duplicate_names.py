@@ -18,7 +18,7 @@ MAX_BYTES = 2 * 1024 * 1024
 
 
 class Name(NamedTuple):
-    """A name that a file gives to something."""
+    """A name that a file defines, such as a function, a key or a heading, with the scope that it is in."""
 
     scope: Hashable
     """Identifies the block, object or document in which the name should be unique."""
@@ -53,7 +53,7 @@ def doubled_names(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
 
 
 def names_in(path: str, content: bytes) -> frozenset[str]:
-    """Return the labels of all names; none of a format that is not known, or of a file that can't be read."""
+    """Return the qualified names that a file defines; none if its format is unknown, or it can't be read."""
     read = _reader(path)
     if read is None or len(content) > MAX_BYTES:
         return frozenset()

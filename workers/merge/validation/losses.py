@@ -1,6 +1,6 @@
-"""Finds the edits of one side that a reconciliation has dropped.
+"""Finds the edits of one side that an agent has dropped when it resolved a conflict.
 
-git loses nothing, agents do: they answer with their own text, with one half, or put the rest into a comment.
+An agent may answer with only its own text or with half of the file, or may put the rest into a comment.
 """
 
 import re

@@ -38,6 +38,9 @@ def missing_names(language: str, merged: bytes, sides: Sides) -> tuple[str, ...]
 
 
 def outermost_names(language: str, content: bytes) -> set[str]:
-    """Return the names that can be used everywhere in a file, and in no other one without an import."""
+    """Return a file's top-level names that no other file can provide, such as its imports in Go.
+
+    In languages such as Python, these are all top-level names. `Syntax.file_names` selects them.
+    """
     names = read_names(language, content, load_syntax(language).file_names, is_deep=False)
     return {match[1] for name in names if (match := _OUTERMOST.fullmatch(name.label))}

@@ -1,9 +1,11 @@
-"""Finds flaws in a merged file, even if the merge was clean.
+"""Finds flaws in a merged file, such as a syntax error or a doubled name, even if git merged it cleanly.
 
-A flaw is a doubt, not a proof: it hands the conflict to the next strategy, and so to the author, whose own
-edit is not judged here. A flaw that a side had already is not the merge's. Each check is bounded (size,
-time). `ruff` runs as a process, isolated from any configuration, with nothing but the file on its stdin.
-Parsers are imported on demand, because git starts `convoy merge` once for each file.
+A flaw makes the file count as a conflict. That goes to the job's next merge strategy, and so to the agent
+that wrote the edit, whose resolution is not judged here. A flaw that one side had before the merge is
+ignored.
+
+Each check has a limit on size or time. `ruff` runs as a process, without any configuration, and gets only the
+file on its stdin. Parsers are imported on demand, because git starts `convoy merge` once for each file.
 """
 
 import json
@@ -69,7 +71,11 @@ def objections(path: str, merged: bytes, sides: Sides) -> tuple[str, ...]:
 
 
 def needs_markers(path: str, merged: bytes, sides: Sides) -> bool:
-    """Return whether a rejected file needs a choice between its sides, and not only a missing name."""
+    """Return whether a merged file that validation has rejected should be shown with conflict markers.
+
+    It should if it does not parse, defines a name twice, or has a changelog entry in the wrong release. If it
+    only lacks a name, there is nothing to choose between the sides.
+    """
     parse = _PARSERS.get(detect_language(path))
     return bool(_find_contradictions(path, merged, sides) or (parse and _flaw(parse, merged)))
 

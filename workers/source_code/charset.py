@@ -43,7 +43,7 @@ class Unwritable(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Charset:
-    """How a file writes text."""
+    """A file's text encoding and byte order mark, with the methods to decode and encode its text."""
 
     codec: str = "utf-8"
     """Python's name of the encoding."""

@@ -47,11 +47,13 @@ class _Names:
 
 
 def dropped(before: Mapping[str, bytes | None], after: Mapping[str, bytes | None]) -> Mapping[str, list[str]]:
-    """Return the definitions of each file that none of the files has any more.
+    """Return, by path, the public Python definitions that an edit removes.
+
+    A definition that moves to another of the changed files does not count.
 
     Args:
-        before: the files as they were.
-        after: those that change, as they become; None: deleted. What is moved among them is kept.
+        before: the content of each file before the edit.
+        after: the new content of each changed file; None if it is deleted.
     """
     now = [names for path, content in after.items() if (names := _names(path, content or b""))]
     if any(names.star for names in now):
@@ -76,7 +78,7 @@ def dropped(before: Mapping[str, bytes | None], after: Mapping[str, bytes | None
 
 
 def mentioned(name: str, path: str, texts: Sequence[str]) -> bool:
-    """Return whether a text mentions the definition or its file, or asks to remove definitions."""
+    """Return whether one of `texts` names a definition or its file, or asks to remove or rename code."""
     last = name.rpartition(".")[2]
     file = path.rpartition("/")[2]
     words = "|".join(re.escape(word) for word in (last, file))

@@ -1,8 +1,7 @@
-"""A file as lines, and back to the same bytes.
+"""Decodes a file into lines for a model, and encodes the edited lines without changing any other byte.
 
-A model writes "\n" whatever the file holds. So the encoding, a byte order mark, the bytes of each
-untouched line and a missing final newline are kept here. Only new lines are encoded, as the file
-is, and get an end: the one that most of its lines have.
+A model always writes plain newlines. So the encoding, a byte order mark, the bytes of each untouched line and
+a missing final newline are kept here. New lines get the file's encoding, and its most common line ending.
 """
 
 import re
@@ -85,7 +84,7 @@ class Replacement:
 
 
 def trimmed(text: Text, region: Replacement) -> Replacement:
-    """Return the region without the lines that it leaves as they are at its start and end."""
+    """Return a replacement without the lines at its start and end that equal those already in the text."""
     old = text.lines[region.start : region.stop]
     new = region.lines
     same = min(len(old), len(new))
@@ -96,15 +95,14 @@ def trimmed(text: Text, region: Replacement) -> Replacement:
 
 
 def encode(text: Text, regions: Iterable[Replacement], *, closed: bool | None = None) -> bytes:
-    """Return the file's bytes after the regions (apart, in order, trimmed) were replaced.
+    """Apply replacements of lines to a decoded file, and return its bytes in its original encoding.
 
     Args:
         text: the file.
-        regions: what changes in it.
-        closed: whether the last line shall have an end; None: as it was.
-
+        regions: the replacements. They must be in order, must not overlap, and must be `trimmed`.
+        closed: whether the last line gets a line ending; None: as before.
     Raises:
-        Unwritable: a new line holds what the file's encoding can't hold.
+        Unwritable: a new line has a character that the file's encoding lacks.
     """
     usual = text.usual_end
     at = 0
@@ -121,8 +119,9 @@ def encode(text: Text, regions: Iterable[Replacement], *, closed: bool | None = 
 
 
 def rewritten(base: bytes | None, content: str) -> bytes:
-    """Return the bytes of a file's whole new text, whose line ends are its own, in the encoding that the file
-    has.
+    """Encode a file's whole new text in the encoding of its old bytes `base`, or in UTF-8 for a new file.
+
+    The line endings are those of `content`.
 
     Raises:
         Unwritable: it holds what the encoding can't hold.

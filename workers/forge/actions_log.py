@@ -11,7 +11,10 @@ _ERROR = re.compile(r"(?:##\[error\]|\N{CROSS MARK} +Failure - Main ).*")
 
 
 def job_output(log: str) -> CheckOutput:
-    """Return a job's log, with the lines before its last error. Its clean-up follows them."""
+    """Return the log of a GitHub or Gitea Actions job, with an excerpt that ends at its last error.
+
+    Timestamps and colours are removed. The lines after the last error are only the job's clean-up.
+    """
     log = without_colours(_TIMESTAMP.sub("", log))
     end = max((error.end() for error in _ERROR.finditer(log)), default=len(log))
     return CheckOutput(last_lines(log[:end], LOG_CHARS), log)

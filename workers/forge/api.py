@@ -60,13 +60,13 @@ class ForgeRefusal(NoAccess):
 
     @property
     def lacks_right(self) -> bool:
-        """Whether a right may be missing. Forges also answer 404 for what a token may not see."""
+        """Whether the status is 403 or 404, which forges also return for what a token may not see."""
         return self.status in (HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND)
 
 
 @contextmanager
 def skipping(source: str, skipped: list[str]) -> Iterator[None]:
-    """Leave the block if the token may not read a source of feedback, and add that to `skipped`."""
+    """Suppress a forge's 403 or 404 in the block, and note in `skipped` that `source` can't be read."""
     try:
         yield
     except ForgeRefusal as refusal:
@@ -77,7 +77,7 @@ def skipping(source: str, skipped: list[str]) -> Iterator[None]:
 
 @contextmanager
 def ignoring_absence() -> Iterator[None]:
-    """Leave the block if the forge answers that something does not exist."""
+    """Suppress a forge's 404 in the block."""
     try:
         yield
     except ForgeRefusal as refusal:
@@ -135,7 +135,10 @@ class ForgeApi(GitHubAPI):
         return values
 
     async def write[T](self, method: str, path: str, data: Mapping[str, object] | None, kind: type[T]) -> T:
-        """Send any request but a GET. It is only repeated after a refusal, which has no effect."""
+        """Send a request other than GET, and decode the reply as `kind`.
+
+        It is retried after a rate limit, which has no effect, but not after a server's error.
+        """
         with self._explained(f"{method} {path}"):
             reply, _, _ = await self._make_request(method, path, {}, b"" if data is None else data, _JSON)
             return decoding.convert(reply, kind)

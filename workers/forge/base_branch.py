@@ -1,6 +1,7 @@
-"""Finds the base branch of a group's target on its server. A clone provides only the server's URL.
+"""Fetches the branch into which a group's pull request will be merged, as the server has it now.
 
-No branch of the clone counts, nor its `origin/HEAD`, which git sets once and never updates.
+A local clone only supplies the server's URL. The clone's own branches may be stale, and so may its
+`origin/HEAD`, which git sets once and never updates.
 """
 
 from collections.abc import Callable, Mapping
@@ -30,7 +31,10 @@ class FetchedBase:
 
     @property
     def ref(self) -> str:
-        """The name that the repository has for the branch, however stale; else the commit."""
+        """The branch's name in the job's repository, such as `origin/main`; else the fetched commit's id.
+
+        In a clone, that ref may be behind the fetched commit.
+        """
         base = self.wanted.base
         remote = self.wanted.remote
         if isinstance(self.source.location, Local):

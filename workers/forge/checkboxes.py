@@ -1,4 +1,4 @@
-"""Tells a person's ticks in a task list from those that codeconvoy wrote. Pure."""
+"""Keeps the checkboxes that people have ticked when codeconvoy rewrites a pull request's description."""
 
 import re
 
@@ -18,7 +18,11 @@ def with_ticks(text: str, ticks: str) -> str:
 
 
 def carry_ticks(shown: str, written_ticks: str, revised: str) -> str:
-    """Repeat in a revised text what people have ticked or cleared. A box is known by its label."""
+    """Return the `revised` Markdown with the checkboxes that people have ticked or cleared in `shown`.
+
+    `shown` is the text on the forge, and `written_ticks` are its boxes as codeconvoy wrote them, in the form
+    of `ticks_of`. Boxes are matched by their labels.
+    """
     choices: dict[str, list[str]] = {}
     for box, written in zip(_BOX.finditer(shown), written_ticks.replace(_EMPTY, " "), strict=False):
         choice = "" if box["tick"] == written else box["tick"]

@@ -21,7 +21,9 @@ _COMPARED = 3
 
 
 async def read_usual_checks(forge: Forge, base: str, own_number: int = 0) -> tuple[str, ...]:
-    """Name the checks that all of the latest pull requests had. Others probably depend on the changed paths.
+    """Return the names of the CI checks that ran on each of the last three pull requests into `base`.
+
+    Merged pull requests are preferred. A check that only some had probably depends on the changed paths.
 
     Raises:
         BadInput, Unavailable: as the forge's calls.
@@ -50,7 +52,10 @@ async def find_ci_evidence(forge: Forge, repo: pygit2.Repository, base: str, tip
 
 
 async def require_ci(forge: Forge, source: Source, base: str, ci: CiSpec | None) -> None:
-    """Refuse `--merge` for a job without a local check, if there is no sign of CI at `source` either."""
+    """Raise `BadInput` if the job has `--merge`, and the repository shows no sign of CI.
+
+    The caller uses this for a job without a local check, whose work would be merged untested.
+    """
     if ci is None or not ci.merge or ci.checks:
         return
     evidence = await find_ci_evidence(forge, source.repo, base, source.commit)

@@ -91,7 +91,7 @@ class Clone:
         return tracked
 
     def branch_for(self, ref: str) -> str | None:
-        """Return the local branch that stands for a branch of the remote."""
+        """Return the local branch with the name of the remote's branch `ref`, or else one that tracks it."""
         name = ref.removeprefix("refs/heads/")
         if not pygit2.reference_is_valid_name(f"refs/heads/{name}"):
             return None
@@ -108,7 +108,7 @@ class Clone:
         return str(reference.resolve().target)
 
     def has_moved_from(self, name: str, commit: str) -> bool:
-        """Return whether the user has seen a branch of the remote leave a commit, as in a forced push."""
+        """Return whether the reflog of `REMOTE/name` shows a move away from `commit`, as by a forced push."""
         reference = self.repo.references.get(f"refs/remotes/{self.remote}/{name}")
         return reference is not None and any(str(entry.oid_old) == commit for entry in reference.log())
 

@@ -29,7 +29,10 @@ _ssl_context = functools.cache(client_context)
 
 @asynccontextmanager
 async def open_forge(host: ForgeHost, url: str, cache: CACHE_TYPE | None = None) -> AsyncIterator[Forge]:
-    """Yield the repository at a URL of this host. With a cache, unchanged replies cost no rate limit."""
+    """Yield a client of the forge's API for the repository at `url`.
+
+    With a `cache`, requests are conditional, so unchanged replies don't count against the rate limit.
+    """
     repository = host.name_of(url)
     assert repository is not None, "the host was found by this URL"
     async with httpx2.AsyncClient(timeout=_TIMEOUT, verify=_ssl_context()) as client:

@@ -1,4 +1,8 @@
-"""Gitea. A draft is a pull request whose title begins with `WIP:`, and a reply is a review of its own."""
+"""Implements the `Forge` interface for Gitea's API.
+
+On Gitea, a draft is a pull request whose title begins with `WIP:`. Its API can't add to a thread, so a reply
+is posted as a review of its own.
+"""
 
 import re
 from collections.abc import Callable, Mapping, Sequence

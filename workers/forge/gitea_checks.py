@@ -53,7 +53,10 @@ def job_page(url: str) -> str:
 
 
 def with_pull_request_names(checks: Sequence[ForgeCheck]) -> list[ForgeCheck]:
-    """Also list each check of a push under the name that its job has in the run for a pull request."""
+    """Return the checks, with a copy of each check `NAME (push)` under the name `NAME (pull_request)`.
+
+    So the checks of a base branch can be compared by name with those of a pull request.
+    """
     by_name = {check.name: check for check in checks}
     for check in checks:
         if check.name.endswith(_PUSH):
@@ -63,7 +66,10 @@ def with_pull_request_names(checks: Sequence[ForgeCheck]) -> list[ForgeCheck]:
 
 
 def required_names(patterns: Sequence[str], checks: Sequence[ForgeCheck]) -> list[str]:
-    """Name the checks that the patterns match. A pattern without a match stays, as a missing check."""
+    """Return the names of the checks that match a branch's patterns of required checks.
+
+    A pattern that matches no check is returned itself, so that it counts as a missing check.
+    """
     names = set[str]()
     for pattern in patterns:
         names.update([check.name for check in checks if _matches(pattern, check.name)] or [pattern])

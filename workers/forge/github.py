@@ -1,4 +1,7 @@
-"""GitHub and GitHub Enterprise. Drafts, resolved threads and the state of reviews need GraphQL."""
+"""Implements the `Forge` interface for GitHub and GitHub Enterprise.
+
+It uses the REST API, and GraphQL for what that lacks, such as drafts, resolved threads and the merge queue.
+"""
 
 import logging
 from collections.abc import Mapping, Sequence

@@ -99,7 +99,7 @@ class ReviewJson(PostJson, kw_only=True):
 
 
 def approved_ids(reviews: Sequence[ReviewJson]) -> set[int]:
-    """Return the ids of the approvals, and of the earlier reviews of their authors."""
+    """Return the ids of the reviews that approve a pull request, or whose author approved it later."""
     approvals = {review.author: i for i, review in enumerate(reviews) if review.state == "APPROVED"}
     return {review.id for i, review in enumerate(reviews) if i <= approvals.get(review.author, -1)}
 
@@ -208,7 +208,7 @@ class _SubIssues(msgspec.Struct):
 
 
 class IssueJson(PostJson, kw_only=True):
-    """An issue in a reply. Both forges also give pull requests in this form."""
+    """An issue as the APIs of GitHub and Gitea return it. Both also list pull requests as issues."""
 
     number: int
     title: str
@@ -247,7 +247,10 @@ class IssueJson(PostJson, kw_only=True):
 
 
 def issues_with_label(listed: Sequence[IssueJson], label: str) -> list[ForgeIssue]:
-    """Select from a forge's list, the oldest first. Gitea ignores a filter that it does not know."""
+    """Return the issues in `listed` that have a label, the oldest first, without pull requests.
+
+    The label is checked here, because Gitea ignores a filter for a label that it does not know.
+    """
     issues = {issue.number: issue.convert() for issue in listed if issue.pull_request is None}
     return [issue for _, issue in sorted(issues.items()) if label.lower() in map(str.lower, issue.labels)]
 
@@ -261,7 +264,7 @@ class _Permission(msgspec.Struct):
 
 
 class RestForge(Forge):
-    """The base of both forges."""
+    """The base class of `GitHubForge` and `GiteaForge`, with the requests that are equal in both APIs."""
 
     def __init__(self, api: ForgeApi, repository: RepositoryName) -> None:
         self.repository = repository

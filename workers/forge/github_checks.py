@@ -150,7 +150,7 @@ class _Annotation(msgspec.Struct):
 
 @dataclass(frozen=True, slots=True)
 class GitHubChecks:
-    """The CI results of one repository."""
+    """Reads the CI results of commits, and the logs of failed checks, in one repository on GitHub."""
 
     api: ForgeApi
     path: str

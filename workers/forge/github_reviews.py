@@ -68,7 +68,7 @@ class _Removal(msgspec.Struct):
 
 
 class ReviewedPull(msgspec.Struct, rename="camel"):
-    """The reply to `REVIEWS_QUERY`."""
+    """GitHub's reply to `REVIEWS_QUERY`: a pull request's reviews, and its state in the merge queue."""
 
     review_decision: str | None
     review_requests: _Count

@@ -1,4 +1,7 @@
-"""Reads what a branch on GitHub requires, as far as the token may."""
+"""Reads a GitHub branch's protection and rulesets: its required checks, approvals and merge methods.
+
+Rules that the token may not read are left out.
+"""
 
 from collections.abc import Mapping, Sequence
 from http import HTTPStatus
@@ -51,7 +54,10 @@ class _RequiredWorkflow(msgspec.Struct):
     path: str
 
     def name_jobs(self, checks: Sequence[ForgeCheck]) -> list[str]:
-        """Name the jobs of its runs. Until it has one, return a name that is missing among the checks."""
+        """Return the names of the checks that come from this required workflow, unless they may fail.
+
+        If the workflow has not run yet, return `workflow PATH`, which then counts as a missing check.
+        """
         # The path of a run may be `OWNER/REPOSITORY/PATH@REF`.
         jobs = [check for check in checks if check.workflow_file.partition("@")[0].endswith(self.path)]
         if not jobs:
@@ -121,7 +127,10 @@ class GitHubRules:
         return max((rule.demands.required_approving_review_count for rule in rules), default=0)
 
     async def read_merge_rules(self, base: str, settings: Mapping[str, Any], ref: Any) -> MergeRules:
-        """Combine the replies to `RULE_FRAGMENTS` with the protection and every ruleset."""
+        """Return a branch's `MergeRules`, from the repository's settings, its protection and its rulesets.
+
+        `settings` and `ref` are GitHub's replies to the two GraphQL fragments in `RULE_FRAGMENTS`.
+        """
         classic = (ref or {}).get("refUpdateRule") or {}
         # That leaves out what an administrator could bypass. Only they may read the whole protection.
         protection = _Protection()

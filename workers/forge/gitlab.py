@@ -1,4 +1,7 @@
-"""GitLab. A pull request is a merge request, and a draft is one whose title begins with `Draft:`."""
+"""Implements the `Forge` interface for GitLab's API.
+
+A pull request is a merge request there, and a draft is one whose title begins with `Draft:`.
+"""
 
 import re
 from collections.abc import Mapping, Sequence

@@ -79,7 +79,7 @@ class _StateChange(msgspec.Struct):
 
 
 class GitLabIssues(Forge):
-    """The base of `GitLabForge`, which adds merge requests."""
+    """The methods of `Forge` for issues on GitLab. The subclass `GitLabForge` adds merge requests."""
 
     def __init__(self, api: ForgeApi, repository: RepositoryName, path: str) -> None:
         self.repository = repository

@@ -46,7 +46,7 @@ _VERDICT = re.compile(r"ERROR: Job failed.*")
 
 
 class PipelineJson(msgspec.Struct):
-    """A pipeline in a reply. That of a fork's branch runs in the fork."""
+    """A CI pipeline as GitLab's API returns it. For a fork's branch, `project_id` is the fork's."""
 
     id: int
     project_id: int
@@ -78,11 +78,11 @@ class _Job(msgspec.Struct):
 
     @property
     def is_shown(self) -> bool:
-        """Whether it is a check. One that may fail, such as an optional manual job, is not waited for."""
+        """Whether the job is listed as a check. One with `allow_failure` is only listed once it has ended."""
         return not self.allow_failure or self.status in ("success", "failed")
 
     def held(self) -> _Job:
-        """Return the job as it counts in a pipeline that waits for a manual job."""
+        """Return the job with the status `manual` in place of `created`, since it waits for a manual job."""
         return msgspec.structs.replace(self, status="manual") if self.status == "created" else self
 
 
@@ -92,7 +92,7 @@ class _Commit(msgspec.Struct):
 
 @dataclass(frozen=True, slots=True)
 class PipelineReader:
-    """Reads the results of one commit."""
+    """Reads the jobs of a GitLab pipeline, and of its child pipelines, as the CI checks of one commit."""
 
     api: ForgeApi
     commit: str
@@ -203,7 +203,7 @@ async def post_status(api: ForgeApi, path: str, status: CommitStatus, **pipeline
 
 
 def script_output(log: str) -> CheckOutput:
-    """Return a job's log, with the end of the script's output and the runner's verdict."""
+    """Return a GitLab job's log, with an excerpt: the end of the script's output, and why the job failed."""
     log = _TIMESTAMP.sub(lambda match: "" if match[2] == "+" else match[1], log)  # `+` continues a line
     script, *clean_up = _SCRIPT_END.split(log, maxsplit=1)
     text = "\n".join((script.rstrip(), *_VERDICT.findall("".join(clean_up))))

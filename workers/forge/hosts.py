@@ -71,7 +71,10 @@ class Address:
 
 
 def ssh_destination(url: str) -> str:
-    """Return the `[user@]host` that git gives to ssh; empty for another protocol. ssh's aliases have case."""
+    """Return the `[user@]host` that git passes to ssh for a URL; empty for another protocol.
+
+    The case is kept, since the aliases in ssh's configuration are case-sensitive.
+    """
     if "://" not in url:
         return url.partition(":")[0]
     parts = urlsplit(url)
@@ -129,13 +132,13 @@ class ForgeHost:
         return None
 
     def with_alias(self, url: str, host_name: HostName | None) -> Self:
-        """Return the forge with a remote's host as a further name, if ssh resolves that to this forge."""
+        """Return this forge with the host of `url` added to `ssh_hosts`, if that is an ssh alias for it."""
         if self.name_of(url) or not self.name_of(_resolved(url, host_name)):
             return self
         return replace(self, ssh_hosts=(*self.ssh_hosts, Address.of(url).host))
 
     def git_server(self, url: str, transport: Transport) -> GitServer:
-        """Return a remote with the token, if git reaches it at the very address that the token is for."""
+        """Return a `GitServer` for `url`, with the token only if scheme, host and port are the forge's."""
         own = Address.of(self.url)
         other = Address.of(url)
         if (other.scheme, other.authority) != (own.scheme, own.authority):

@@ -1,4 +1,8 @@
-"""Puts agents' text into a pull request as text, and keeps people's edits to what codeconvoy wrote."""
+"""Makes agents' text safe to post on a forge, and updates the sections of a pull request's description.
+
+Safe text has no HTML, mentions, commands or secrets. Each section is enclosed in hidden markers with a hash
+of its text, so a section that a person has edited is recognised, and is not overwritten.
+"""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -37,7 +41,10 @@ def inline(text: str, limit: int) -> str:
 
 
 def block(text: str, limit: int, language: str = "text") -> str:
-    """Return a text as a code block that it can't end, without commands, markers or secrets."""
+    """Return a text as a fenced code block, cut to `limit`, without commands, markers or secrets.
+
+    The fence is longer than any run of backticks in the text, so the text can't close the block.
+    """
     text = _without_markers(defuse_code(_cleaned(text, limit)))
     fence = "`" * max([3, *(len(run) + 1 for run in re.findall("`+", text))])
     return f"{fence}{language}\n{text}\n{fence}"
@@ -87,7 +94,10 @@ def bounded(items: Sequence[str], limit: int, separator: str = "\n") -> str:
 
 
 def user_text(text: str) -> str:
-    """Return a user's own Markdown. It may mention people, but not end a section or make GitLab merge."""
+    """Return a user's own Markdown, with GitLab's quick actions and codeconvoy's markers disabled.
+
+    Unlike an agent's text, it may mention people.
+    """
     return _without_markers(defuse_quick_actions(_CONTROL.sub("", text).strip()))
 
 
@@ -96,7 +106,7 @@ def _without_markers(text: str) -> str:
 
 
 def marker(*words: str) -> str:
-    """Return a comment that a forge does not show."""
+    """Return the HTML comment `<!-- convoy:WORDS -->`, which marks a text and is hidden on a forge."""
     return f"<!-- convoy:{' '.join(words)} -->"
 
 

@@ -1,4 +1,4 @@
-"""Judges a merge by the rules of its base, and recognises the forges' refusals."""
+"""Chooses a merge method that a pull request's base branch allows, and classifies a forge's refusals."""
 
 import re
 from collections.abc import Sequence
@@ -41,7 +41,11 @@ class MergeRules:
     requires_resolved_threads: bool = False
 
     def choose_methods(self, wanted: str, *, has_merges: bool, is_behind: bool = False) -> list[str]:
-        """Return the methods to try. Each gives the tested tree, and keeps a linear history linear.
+        """Return the merge methods to try, such as `squash`, from those that the base branch allows.
+
+        `wanted` is the user's choice, if any. A method is left out if it would not give exactly the tested
+        files. For example, if the pull request `has_merges`, a rebase would drop the edits in its merge
+        commits.
 
         Raises:
             MergeRefusal: there is none, or the token may not merge.

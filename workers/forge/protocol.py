@@ -56,7 +56,10 @@ class PullRequest:
 
     @property
     def has_own_branch(self) -> bool:
-        """Whether the fleet has named its branch. One that a user has named may be meant to stay."""
+        """Whether the branch's name begins with `convoy/`. Such a branch is deleted after a merge.
+
+        A branch that the user has named may be meant to stay.
+        """
         return self.branch.startswith("convoy/")
 
     labels: tuple[str, ...] = ()
@@ -243,11 +246,17 @@ class Forge(Protocol):
         ...
 
     async def issue_editors(self, issue: ForgeIssue) -> Sequence[IssueEditor]:
-        """List who has edited an issue. Gitea shows nobody; it lets the author and writers of issues edit."""
+        """List the users who have edited an issue's text.
+
+        On Gitea the list is empty. There, only the author and users who may write issues can edit one.
+        """
         return ()
 
     async def issue_blockers(self, issue: ForgeIssue) -> Sequence[str]:
-        """List the URLs of the work in the forge's own "blocked by". A hidden one may be empty."""
+        """List the URLs of the issues that block this one, by the forge's own "blocked by" feature.
+
+        The URL of an issue that the token may not see can be empty.
+        """
         ...
 
     async def has_label(self, label: str) -> bool:
@@ -300,7 +309,10 @@ class Forge(Protocol):
         ...
 
     async def pull_versions(self) -> Mapping[int, str]:
-        """Return a text that a comment or a review changes, for the pull requests that were touched last."""
+        """Return a version string for each of the most recently updated pull requests, by number.
+
+        A comment or a review changes the string, so one request shows which pull requests need a closer look.
+        """
         ...
 
     async def create(
@@ -330,7 +342,10 @@ class Forge(Protocol):
     async def remove_reviewer(self, pull: PullRequest, name: str) -> None: ...
 
     async def demands_base(self, pull: PullRequest) -> bool | None:
-        """Return whether a head that lacks commits of its base must get them; None if that is unknown now."""
+        """Return whether the forge requires the pull request to be up to date with its base branch.
+
+        Return None if that can't be determined now.
+        """
         return pull.must_be_current or None  # another obstacle can hide this one
 
     async def merge_queue(self, pull: PullRequest) -> ForgeQueue | None:
@@ -341,7 +356,10 @@ class Forge(Protocol):
         return None
 
     async def describe_block(self, pull: PullRequest) -> str:
-        """Name the rules that may be why it `is_blocked`. After `required_checks`, that costs no request."""
+        """Describe the branch rules that may be the reason why a pull request `is_blocked`; empty if unknown.
+
+        After a call of `required_checks`, this needs no further request.
+        """
         return ""
 
     async def merge_rules(self, base: str) -> MergeRules: ...
@@ -372,7 +390,10 @@ class Forge(Protocol):
         ...
 
     async def set_status(self, pull: PullRequest, status: CommitStatus) -> None:
-        """Show the verdict of a retest. `checks` then lists it, and it changes no other check."""
+        """Post the result of codeconvoy's retest as a commit status on the pull request.
+
+        `checks` lists that status from then on. No other check is changed.
+        """
         ...
 
     async def base_checks(self, base: str, commit: str) -> Sequence[ForgeCheck]:
@@ -382,7 +403,10 @@ class Forge(Protocol):
     async def required_checks(
         self, base: str, checks: Sequence[ForgeCheck], skipped: list[str]
     ) -> Sequence[str]:
-        """Name the checks that a branch requires. A pattern stands for the `checks` it matches."""
+        """Return the names of the CI checks that must pass before a merge into `base`.
+
+        If the forge's rule is a pattern, the names of the matching `checks` are returned.
+        """
         ...
 
     async def reviews(self, pull: PullRequest) -> Reviews: ...

@@ -1,4 +1,4 @@
-"""Finds the blockers, the parent and the other work that an issue's Markdown names. Pure.
+"""Finds the blockers, the parent and other related issues that an issue's Markdown refers to.
 
 1. A field is a label with its entries: the rest of `Blocked by: …`, the list below such a line, or the
    section below such a heading, as an issue form writes it. Each reference in an entry counts.

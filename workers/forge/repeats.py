@@ -11,7 +11,10 @@ logger = logging.getLogger(__name__)
 
 
 async def repeat_failed(api: ForgeApi, checks: Sequence[ForgeCheck]) -> list[ForgeCheck]:
-    """Return the checks that run again. Only failed ones do: the same request could start a held run."""
+    """Ask the forge to rerun the failed ones among `checks`, and return those for which it has agreed.
+
+    Other checks are skipped, since the same request could start a run that is waiting for approval.
+    """
     failed = [check for check in checks if check.rerun and check.outcome is CiOutcome.FAILED]
     accepted = set()
     for path in dict.fromkeys(check.rerun for check in failed):

@@ -1,4 +1,7 @@
-"""The servers of a pull request, and the check of the rights on them. A dry run uses both, as a job does."""
+"""Finds the git remotes and the forge that a job's pull request needs, and checks the rights on them.
+
+A dry run uses the same code as a job.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
@@ -65,7 +68,10 @@ class PullRequestServers:
             await self.forge.check_access(self.target.base)
 
     async def check_merging(self, identity: IdentitySettings) -> None:
-        """Raise `BadInput` if the job has `--merge`, and its base would refuse whatever the agents write."""
+        """Raise `BadInput` if the job has `--merge`, and the base branch's rules rule out any such merge.
+
+        For example, the branch may require signed commits although the git worker has no signing key.
+        """
         ci = self.wanted.ci
         if ci and ci.merge and self.forge:
             rules = await self.forge.merge_rules(self.target.base)

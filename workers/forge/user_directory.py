@@ -13,7 +13,11 @@ lazy from codeconvoy.workers.forge.hosts import find_login
 
 @contextmanager
 def working_in(directory: Path | None, *, is_own_machine: bool = False) -> Iterator[None]:
-    """Without a directory, no clone is used, and git gets a forge's token only on a user's own machine."""
+    """Within the block, let git reach URLs as the user in `directory` would: by their clone and token.
+
+    If the directory is in a clone of a URL, git uses that clone's remote and settings. Without a directory,
+    no clone is used, and git gets a forge's token only if `is_own_machine`.
+    """
     directory_before = USER_DIRECTORY.get()
     route_before = FIND_ROUTE.get()
     USER_DIRECTORY.set(directory)

@@ -70,7 +70,10 @@ class Attributes:
         return value not in (False, "false")
 
     def missing_filter(self, path: str, entry: Entry) -> str:
-        """Return why new content can't be committed; empty if it can."""
+        """Return an error's reason if a file needs a git filter, such as LFS; otherwise an empty string.
+
+        Filters are never run, so new content of such a file can't be committed.
+        """
         driver = self.filter_of(path) if entry.mode in (Mode.FILE, Mode.EXECUTABLE) else ""
         if driver:
             return f"git stores it by the filter {driver!a}, which is never run here"

@@ -15,7 +15,10 @@ _USUAL_DEFAULTS = ("main", "master", "trunk", "develop")
 
 @dataclass(frozen=True, slots=True)
 class BaseBranches:
-    """The branches that a checkout shows in addition to its own. All names are full names of refs."""
+    """The user's branches that an agent's checkout gets for comparisons, such as `main` and `origin/main`.
+
+    All names are full names of refs.
+    """
 
     tips: Mapping[str, str] = field(default_factory=dict)
     remote_heads: Mapping[str, str] = field(default_factory=dict)
@@ -24,7 +27,10 @@ class BaseBranches:
 
 
 def find_base_branches(source: Source, branch: str) -> BaseBranches:
-    """Return the base branches as they are now. `branch` is the ref's short name, if it is a branch."""
+    """Return the present tips of a job's branch, of its upstream, and of the repository's default branch.
+
+    `branch` is the short name of the job's ref, if that is a branch.
+    """
     repo = source.repo
     if isinstance(source.location, Remote) or repo.is_bare:
         return _as_cloned(repo, branch)

@@ -1,4 +1,4 @@
-"""Reads contents that are only in the workspace's repository, and not on the log."""
+"""Reads the contents of a workspace's files: from the Kafka log, or from git if the log lacks them."""
 
 import asyncio
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -38,7 +38,9 @@ async def read_contents(
 async def open_with(
     workspaces: WorkspaceFiles, workspace: str, blobs: Collection[str], base: Base, cache: Path
 ) -> pygit2.Repository:
-    """Open the repository of a workspace to read these blobs. One that can't be found is still missing.
+    """Open a workspace's repository, and try to fetch or borrow from the cache those `blobs` that it lacks.
+
+    A blob that can't be found is no error here. Reading it fails later.
 
     Raises:
         BadInput: the repository can't be opened.
@@ -53,7 +55,10 @@ async def open_with(
 
 
 def changed_since(known: Mapping[str, SeenFile], changes: Sequence[Change]) -> dict[str, SeenFile]:
-    """Return the files after these changes, each with the record that holds its content."""
+    """Return the last version of each file that `changes` touch, with the log offset of its content.
+
+    If a change leaves the content as it was, the offset is that of the earlier version, as in `known`.
+    """
     files: dict[str, SeenFile] = {}
     for change in changes:
         for path, before, after in change.files:
@@ -70,7 +75,7 @@ def is_in_git(file: SeenFile) -> bool:
 
 
 def fill(files: Iterable[SeenFile], blobs: Mapping[str, bytes]) -> Sequence[SeenFile]:
-    """Return the same files, with the contents of these blobs where they had none."""
+    """Return `files`, with each missing content taken from `blobs`, which are by blob id."""
     return [
         replace(file, content=blobs.get(file.entry.blob))
         if file.content is None and file.entry is not None

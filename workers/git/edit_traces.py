@@ -1,8 +1,10 @@
-"""Finds the trees that can't hold an edit, by searching their text. A trial merge costs a hundred times more.
+"""Rules out, by a cheap text search, that a git tree contains an edit. A trial merge costs 100 times more.
 
-A tree holds an edit if merging the edit changes nothing. git merges two edits of a file only if they are
-equal, or have an unchanged line between them. So lines that an edit has made neighbours are neighbours in
-each tree that holds it. If an edit removes `b` from `a b c`, its trace is `a c`.
+A tree contains an edit if merging the edit into it changes nothing. git merges two edits of a file only if
+they are equal, or have an unchanged line between them. So lines that an edit has made neighbours are
+neighbours in each tree that contains the edit. If an edit removes `b` from `a b c`, its *trace* is `a c`, and
+a tree without those two lines in a row lacks the edit.
+
 With `merge=union`, other lines may come in between, so only the new lines themselves are traces.
 """
 
@@ -22,7 +24,10 @@ _TRACES_PER_FILE = 8
 def trace_edits(
     repo: pygit2.Repository, before: pygit2.Tree, after: pygit2.Tree, paths: Collection[str]
 ) -> Callable[[pygit2.Tree], bool]:
-    """Return a test of whether a tree certainly lacks the edits of these files between two other trees."""
+    """Return a function that is true for a tree which certainly lacks the edits from `before` to `after`.
+
+    Only the files in `paths` count. If the function returns False, the tree may still lack the edits.
+    """
 
     @cache
     def find_traces(path: str, old: pygit2.Blob, new: pygit2.Blob) -> list[bytes]:

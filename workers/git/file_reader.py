@@ -11,7 +11,7 @@ from codeconvoy.workers.runtime.projection.protocol import SeenFile, Snapshot, W
 
 @dataclass(frozen=True, slots=True)
 class FileReader:
-    """Reads workspaces, and their repositories if it must."""
+    """Reads a workspace's files with their contents: from the log, or else from the git repository."""
 
     workspaces: WorkspaceFiles
     cache: Path

@@ -1,4 +1,4 @@
-"""Finds what people have committed since a workspace last took in their commits, or published its own."""
+"""Finds the changes that people have committed to a branch, and that a workspace does not have yet."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -19,7 +19,7 @@ type Differences = Mapping[str, tuple[Entry | None, Entry | None]]
 
 @dataclass(frozen=True, slots=True)
 class Lineage:
-    """The position of a workspace's changes among the commits of its repository."""
+    """Maps the numbered changes of a workspace to the commits in its repository that hold them."""
 
     workspace: str
     base: str
@@ -42,13 +42,13 @@ class Lineage:
 
     @property
     def rewritten(self) -> int:
-        """The last change whose commit people may have replaced; 0: they never rewrote the branch."""
+        """The number of the last change whose commit people may have rewritten; 0 if they never did."""
         if self.published:
             return self.published.rewritten
         return 0
 
     def number_of(self, commit: pygit2.Commit) -> int | None:
-        """Return the change that a commit holds; None if the workspace has not made the commit."""
+        """Return the number of the change that a commit holds; None if this workspace did not make it."""
         trailers = of_commit(commit)
         if trailers is None or trailers.workspace != self.workspace:
             return None
@@ -60,7 +60,10 @@ class Lineage:
         return None
 
     def newest_in(self, repo: pygit2.Repository, tip: str, hidden: Sequence[str] = ()) -> tuple[str, int]:
-        """Return the newest own commit that another one contains, with its change; else the base, and 0."""
+        """Return the newest commit of this workspace in the history of `tip`, and its change's number.
+
+        If there is none, return the workspace's base commit and 0. The history of `hidden` is not searched.
+        """
         known = self.base
         number = 0
         if self.published and contains(repo, tip, self.published.commit):
@@ -73,7 +76,11 @@ class Lineage:
         return known, number
 
     def heads(self, repo: pygit2.Repository, tip: str) -> list[str]:
-        """Return the newest commits whose changes the workspace holds, as far as `tip` may build on them."""
+        """Return the newest commits whose content the workspace has, to tell what is new in `tip`.
+
+        They are the last published commit (or else the base), the people's commits that were taken in since,
+        and the workspace's newest own commit in the history of `tip`.
+        """
         known = [self.base]
         since = 0
         if self.published and self.published.commit in repo:
@@ -93,14 +100,16 @@ def walk(repo: pygit2.Repository, tip: str, hidden: Sequence[str]) -> pygit2.Wal
 
 
 def contains(repo: pygit2.Repository, tip: str, commit: str) -> bool:
-    """Return whether a commit is another one, or one of its ancestors. A pruned commit is neither."""
+    """Return whether `commit` is `tip` or an ancestor of it. A pruned commit is no ancestor."""
     return tip == commit or (
         commit in repo and repo.descendant_of(pygit2.Oid(hex=tip), pygit2.Oid(hex=commit))
     )
 
 
 def incoming(repo: pygit2.Repository, tip: str, heads: Sequence[str]) -> Differences | None:
-    """Return a commit's changes relative to the commits that the workspace holds; None if it is one of them.
+    """Return the files that the commit `tip` has changed since its merge bases with the commits `heads`.
+
+    `heads` are the commits that the workspace has already. Return None if one of them contains `tip`.
 
     Raises:
         BadInput: it has no ancestor in common with them.

@@ -1,4 +1,4 @@
-"""Finds the worktrees of a repository in git's files. Every command needs that, so libgit2 is not loaded."""
+"""Finds a repository's worktrees by reading git's files, without libgit2, since every command needs them."""
 
 import os
 from contextlib import suppress
@@ -20,7 +20,10 @@ def common_directory(path: Path | str) -> Path:
 
 
 def memory_folder(worktree: Path) -> Path:
-    """Return the folder for the notes of applied goals. All worktrees share it, and no commit can hold it."""
+    """Return `.git/convoy-memory`, the folder for the notes about goals that the user has applied.
+
+    All worktrees share it, and it can't be committed.
+    """
     return common_directory(worktree) / "convoy-memory"
 
 
@@ -54,7 +57,7 @@ def existing_worktree(repository: str, identity: BranchIdentity | None) -> str:
 
 
 def present_worktree(path: str) -> str:
-    """Return the path of a worktree after its project was moved or copied."""
+    """Translate a worktree's recorded path to where it is now, if its project was moved or copied."""
     if not (os.path.isabs(path) and has_moved()):
         return path
     path = all_paths(path)[-1]
@@ -65,7 +68,10 @@ def present_worktree(path: str) -> str:
 
 
 def relink_worktree(worktree: Path) -> None:
-    """Link a worktree to the project with which it has come. `git worktree repair` may edit the original."""
+    """Repair the links between a worktree and its repository, after both were moved or copied together.
+
+    `git worktree repair` is not used, since it may edit the original of a copy.
+    """
     own = Path(all_paths(_git_directory(worktree))[-1])
     if own != _git_directory(worktree) and own.is_dir():
         (own / "gitdir").write_bytes(bytes(worktree / ".git") + b"\n")

@@ -54,7 +54,7 @@ def _merging_on(repo: pygit2.Repository, fork: pygit2.Oid, branch: str, ref: str
 
 
 def merge_on(repo: pygit2.Repository, base: str, head: str, commit: str) -> pygit2.Index:
-    """Return the files of a merge of two commits with this merge base, and any conflicts."""
+    """Merge `head` and `commit` with `base` as their merge base. Return the index, with any conflicts."""
     ancestor, ours, theirs = (repo[commit_id].peel(pygit2.Tree) for commit_id in (base, head, commit))
     return merge_trees(repo, ancestor, ours, theirs)
 

@@ -20,7 +20,11 @@ _PLACES = ContextVar[Callable[[], Sequence[Path]]]("places", default=tuple)
 
 @contextmanager
 def following_moves(read_places: Callable[[], Sequence[Path]]) -> Iterator[None]:
-    """Use the places of a project, the present one last. They are read when a path first needs them."""
+    """Within the block, translate paths below a project's former folders to its present folder.
+
+    `read_places` returns all folders that the project has had, the present one last. It is called when a path
+    first needs them.
+    """
     before = _PLACES.get()
     _PLACES.set(cache(read_places))
     try:
@@ -34,7 +38,11 @@ def has_moved() -> bool:
 
 
 def all_paths(path: str | Path) -> list[str]:
-    """Return a path at each place of the project, the present one last. A path outside it stays as it is."""
+    """Return a path as it is spelled below each folder that its project has had, the present one last.
+
+    If /code/shop was moved to /code/store, then /code/shop/api gives that path and /code/store/api. For a
+    path outside the project, the list has only that path.
+    """
     places = _PLACES.get()()
     if not (around := [place for place in places if Path(path).is_relative_to(place)]):
         return [str(path)]

@@ -1,4 +1,4 @@
-"""Describes what a branch has gained or lost: for the author of older work, and for the job's user."""
+"""Writes the messages that tell an agent, or a job's user, which commits a branch has gained or lost."""
 
 from collections.abc import Collection, Sequence, Set
 from itertools import islice
@@ -23,7 +23,7 @@ _SUBJECT_CHARS = 72
 
 
 class ChoiceWording(NamedTuple):
-    """The words for what the user has done with other goals."""
+    """The wording for an agent after the user has dropped, postponed or put first the goals of others."""
 
     request: str
     label: str
@@ -48,7 +48,11 @@ PUT_BEFORE = ChoiceWording(
 def describe_new_commits(
     repo: pygit2.Repository, ref: str, tip: str, known: Sequence[str], paths: Collection[str]
 ) -> str:
-    """Tell an author of the commits that `known` lack. Those that have edited its `paths` come first."""
+    """Return the prompt that asks an agent to adapt its work to the new commits on the user's branch.
+
+    It lists the commits of `tip` that are not in the history of `known`. Those that edit the agent's `paths`
+    come first.
+    """
     edits = _new_edits(repo, tip, known)
     edits.sort(key=lambda edit: edit[1].isdisjoint(paths))
     request = (
@@ -63,7 +67,10 @@ def describe_new_commits(
 
 
 def describe_changes(choice: ChoiceWording, changes: Sequence[Change]) -> tuple[str, str]:
-    """Return the request that lists the changes of other goals for an author, and their title in one line."""
+    """Return a prompt that asks an agent to adapt to other goals' changes, and a one-line title for it.
+
+    `choice` is what the user has done with those changes, such as dropping them.
+    """
     names = first_names([one_line(change.summary, _SUBJECT_CHARS) for change in changes], _NAMED_COMMITS)
     lines = [choice.request]
     lines += [f"* {one_line(change.summary, _MESSAGE_CHARS)}" for change in changes[:_SHOWN]]
@@ -73,7 +80,10 @@ def describe_changes(choice: ChoiceWording, changes: Sequence[Change]) -> tuple[
 
 
 def describe_pushed_commits(repo: pygit2.Repository, tip: str, known: Sequence[str]) -> str:
-    """Tell an agent whose edits it adapts: those of the people's commits in `tip` that `known` lack."""
+    """Return the prompt that asks an agent to adapt commits which a person has pushed, and lists them.
+
+    Those are the commits of `tip` that are not in the history of `known`, except codeconvoy's own.
+    """
     edits = _new_edits(repo, tip, known) if tip in repo else []
     entries = [
         f"{_entry(commit, edited)}\n  Author: {_author_of(commit)}"
@@ -89,7 +99,10 @@ def describe_pushed_commits(repo: pygit2.Repository, tip: str, known: Sequence[s
 
 
 def name_new_commits(repo: pygit2.Repository, tip: str, known: Sequence[str], paths: Collection[str]) -> str:
-    """Name in one line the commits that `known` lack and that have edited `paths`; empty if none has."""
+    """Return one line that names the user's new commits which edit `paths`; empty if there are none.
+
+    A commit is new if it is in the history of `tip`, and not in that of `known`.
+    """
     names = []
     for commit, edited in _new_edits(repo, tip, known):
         if not edited.isdisjoint(paths):

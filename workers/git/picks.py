@@ -10,7 +10,7 @@ from codeconvoy.workers.git.trial_merges import merge_commits, merge_trees
 
 
 def merge_change(repo: pygit2.Repository, commit: pygit2.Commit, tree: pygit2.Tree) -> pygit2.Index:
-    """Return the files of a tree with the changes of one commit, and any conflicts."""
+    """Cherry-pick a commit onto a tree in memory. Return the resulting index, with any conflicts."""
     return merge_trees(repo, commit.parents[0].tree, tree, commit.tree)
 
 

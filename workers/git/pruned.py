@@ -22,7 +22,10 @@ logger = logging.getLogger(__name__)
 
 
 def protect(source: Source, commit: str, cache: Path) -> None:
-    """Keep a commit of a local repository that a job builds on."""
+    """Copy a commit's history from a local repository to the cache, in case git prunes it during the job.
+
+    If that fails, only a warning is logged.
+    """
     if isinstance(source.location, Local):
         try:
             keep_history(source.repo, commit, cache)

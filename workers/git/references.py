@@ -32,7 +32,10 @@ def defuse(text: str) -> str:
 
 
 def defuse_code(text: str) -> str:
-    """Defuse only what acts from within a code block, since people copy code.
+    """Disable, with a zero-width space, only those commands that work from within a code block.
+
+    Those are quick actions, `[skip ci]` and words that close issues. The rest is untouched, as people copy
+    code.
 
     A forge notifies nobody there. But a description may become the message of a squash commit, which has no
     blocks, and older GitLab servers may miss a block when they look for quick actions.

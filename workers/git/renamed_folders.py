@@ -14,9 +14,10 @@ _MAX_COMMITS = 1_000
 
 
 def present_folder(repo: pygit2.Repository, folder: str, head: str, earlier: str) -> str:
-    """Return where `head` has a folder. One that was deleted or split evenly keeps its path.
+    """Return a folder's path in the commit `head`, following a rename of the folder.
 
-    `earlier` is a commit that may have the folder, if the branch was rewritten and no longer shows it.
+    If the folder was deleted, or split evenly between others, its old path is returned. `earlier` is a commit
+    that may have the folder, in case the branch was rewritten and its history no longer shows the folder.
     """
     tree = repo[head].peel(pygit2.Tree)
     if not folder or has_folder(tree, folder):

@@ -60,13 +60,13 @@ class Selection:
 
 
 class Unfit(Exception):
-    """Why a file can't be edited."""
+    """A file can't be edited, for example because it is binary. The message gives the reason."""
 
 
 def select(
     source: Source, globs: Sequence[str], exclude: Sequence[str] = (), paths: Sequence[str] = ()
 ) -> Selection:
-    """Return the files of a commit that the globs match, without the excluded ones, and the paths.
+    """Read the files that a job selects: those that match `globs` but not `exclude`, and the exact `paths`.
 
     Raises:
         BadInput: see `match`, `inspect` and `check_selected`.
@@ -84,7 +84,7 @@ def select(
 
 
 def attribute_files(files: Files) -> list[str]:
-    """Return the paths of the `.gitattributes` files: not of those for files that the log can't name."""
+    """Return the paths of the `.gitattributes` files among `files`, except paths that are not UTF-8."""
     return [
         path
         for path, entry in files.items()
@@ -97,17 +97,17 @@ def attribute_files(files: Files) -> list[str]:
 def match(
     files: Files, globs: Sequence[str], exclude: Sequence[str], paths: Sequence[str]
 ) -> Mapping[str, str]:
-    """Return the paths that a job asks for. Each is given with the field that names it; empty: a glob matches
-    it.
+    """Return the paths that a job selects, each with the job's field that names it, such as `paths[0]`.
+
+    The field is empty for a path that only a wildcard matches.
 
     Args:
-        files: what there is.
-        globs: as in a .gitignore (see `globs`); one without wildcards names its file.
-        exclude: likewise; they take nothing from `paths`.
+        files: all files of the commit.
+        globs: patterns as in a .gitignore. One without wildcards names its file.
+        exclude: patterns of files to leave out. They don't apply to `paths`.
         paths: exact paths, which need not exist.
-
     Raises:
-        BadInput: a bad glob or path, too many files, or a glob that matches none of those that there are.
+        BadInput: a glob or a path is invalid, a glob matches no file, or too many files are selected.
     """
     named = {normalise(path, f"paths[{i}]"): f"paths[{i}]" for i, path in enumerate(paths)}
     unwanted = compile_globs(exclude, "exclude")

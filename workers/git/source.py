@@ -83,7 +83,7 @@ class Remote:
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """A repository at a commit."""
+    """An open git repository, or the mirror of a URL, with the commit at which it was opened."""
 
     repo: pygit2.Repository
     """The local repository itself, or the mirror of a URL."""
@@ -96,7 +96,9 @@ class Source:
 
 
 def locate(repository: str) -> Local | Remote:
-    """Classify a repository as a local path or a URL, without opening it. A path follows a `moved_project`.
+    """Return whether a repository is a local path or a URL, without opening it.
+
+    If the project's folder was moved, a path is translated to the new folder: see `moved_project`.
 
     Raises:
         BadInput: it is neither, or not safe to hand to git.
@@ -182,9 +184,10 @@ def open_source(repository: str, ref: str, cache: Path, *, spare: Path | None = 
 
 
 def open_fetched(repository: str, commits: Sequence[str], cache: Path) -> Source | None:
-    """Open a repository at the first of some commits, without asking a server. None if one may be missing.
+    """Open a repository at the first of `commits` without asking a server; None if one may be missing.
 
-    In a mirror, each must be the tip of a branch: a fetch moves that only after all objects have arrived.
+    In a mirror, each commit must be the tip of a branch, since a fetch moves a branch only after all of its
+    objects have arrived.
 
     Raises:
         BadInput: there is no such local repository.
@@ -210,7 +213,7 @@ def open_fetched(repository: str, commits: Sequence[str], cache: Path) -> Source
 
 
 def open_commits(repository: str, commits: Sequence[str], cache: Path) -> Source:
-    """Do what `open_source` does for the first commit, but ask no server if all of them have been fetched."""
+    """Open a repository at the first of `commits`, and ask its server only if one of them may be missing."""
     return open_fetched(repository, commits, cache) or open_source(repository, commits[0], cache)
 
 

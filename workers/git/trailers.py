@@ -71,9 +71,9 @@ type Included = tuple[tuple[int, tuple[int, ...]], ...]
 
 @dataclass(frozen=True, slots=True)
 class Trailers:
-    """Identifies the change and the workspace that a commit belongs to.
+    """The values in a commit's `Convoy` trailers: the workspace, change and task that it belongs to.
 
-    Only long trailers have the job, the author, the strategy, the check, and whole ids.
+    Only the long form from before 0.10.0 has the job, the agent, the strategy, the check, and whole ids.
     """
 
     workspace: str
@@ -94,7 +94,7 @@ class Trailers:
 
 
 def is_by_hand(trailers: Trailers) -> bool:
-    """Return whether a person has made a change outside any job, as when they resolve a conflict."""
+    """Return whether a commit's trailers mark a person's change outside any job, such as a resolution."""
     return trailers.role == PERSON and not trailers.job
 
 
@@ -151,7 +151,10 @@ def _format_change(trailers: Trailers) -> str:
 
 
 def summarize_trailers(texts: Sequence[str], squashed: str = "") -> list[str]:
-    """Return our trailers for a commit that replaces several, and also `squashed` with its ancestors."""
+    """Return the `Convoy` trailer lines for one commit that replaces those with the messages `texts`.
+
+    `squashed` is the id of a commit whose whole history the new commit replaces, too.
+    """
     lines = (line for text in texts for line in text.split("\n"))
     summary = list(dict.fromkeys(line for line in lines if line.startswith(f"{_WEAKENED}: ")))
     values = [_format_change(trailers) for trailers in map(parse, texts) if trailers]
@@ -188,7 +191,7 @@ def sign_off_as(text: str, name: str, email: str) -> str:
 
 
 def with_digest(text: str, tree: str, parents: Sequence[str]) -> str:
-    """Add the value that ties a message to the tree and the parents of its commit."""
+    """Add `digest=`, a hash of the commit's tree and parents, to the trailers of a commit message."""
     digest = _digest(tree, parents)
     if f"\n{_KEYS['change']}: " in text:
         return f"{text}{_KEYS['digest']}: {digest}\n"
@@ -252,13 +255,19 @@ def text_of(commit: pygit2.Commit) -> str:
 
 
 def included_in(commit: pygit2.Commit) -> dict[int, tuple[int, ...]]:
-    """Return `Trailers.includes` of the merge of an update; nothing for any other commit."""
+    """Return the numbers of the changes that an update's merge commit includes; empty for other commits.
+
+    Each number maps to those of the earlier changes that it carries.
+    """
     named = parse(text_of(commit))
     return dict(named.includes) if named else {}
 
 
 def base_of(commit: pygit2.Commit) -> str:
-    """Return `Trailers.base`; empty if the commit has none, or a person has given it another parent."""
+    """Return the id of the parent that a commit names in its trailer `base=`: the user's commit before it.
+
+    The result is empty if there is no such trailer, or if a person has given the commit another parent.
+    """
     named = parse(text_of(commit))
     if named is None or not named.base:
         return ""

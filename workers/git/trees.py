@@ -128,7 +128,7 @@ def _entry(oid: pygit2.Oid, mode: int) -> Entry:
 
 
 def is_utf8(path: str) -> bool:
-    """Return whether the log can hold a path: others stay in git alone."""
+    """Return whether a path is valid UTF-8. Kafka records can't hold other paths, so those stay in git."""
     return path.isascii() or not any("\ud800" <= character <= "\udfff" for character in path)
 
 

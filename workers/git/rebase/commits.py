@@ -122,7 +122,10 @@ def _move_changes(
 def find_steps(
     repo: pygit2.Repository, commits: Sequence[pygit2.Commit], onto: str, end: pygit2.Oid
 ) -> list[pygit2.Oid] | None:
-    """Return a tree for each commit, so that they lead from `onto` to the tree `end`; None if they don't."""
+    """Replay `commits` on `onto`, and return the tree after each, provided that the last tree is `end`.
+
+    If that fails, they are reverted from `end` instead, which must lead to `onto`. Return None if both fail.
+    """
     start = repo[onto].peel(pygit2.Tree).id
     steps = [(commit.parents[0].tree_id, commit.tree_id) for commit in commits]
     trees = _move_changes(repo, steps, start, is_checked=True)
@@ -136,7 +139,7 @@ def find_steps(
 
 
 def can_precede(repo: pygit2.Repository, commit: pygit2.Commit, earlier: Sequence[pygit2.Commit]) -> bool:
-    """Return whether a commit makes the same edits without some of those before it."""
+    """Return whether `commit` can be moved before the `earlier` commits, and still make the same edits."""
     paths = changed_paths(commit)
     reverts = [
         (one.tree_id, one.parents[0].tree_id) for one in reversed(earlier) if paths & changed_paths(one)
@@ -176,7 +179,7 @@ def has_edits(repo: pygit2.Repository, head: str, commits: Sequence[pygit2.Commi
 
 
 def base_without(repo: pygit2.Repository, result: str, head: str, left_out: Sequence[pygit2.Commit]) -> str:
-    """Return the merge base with which `head` gets all of `result` except some of its commits.
+    """Return a merge base with which merging `result` into `head` skips the commits `left_out`.
 
     That base has the changes of those commits already, so they are no difference between it and `result`.
     """
@@ -189,7 +192,11 @@ def base_without(repo: pygit2.Repository, result: str, head: str, left_out: Sequ
 def split_at_gap(
     repo: pygit2.Repository, result: str, head: str, left_out: Sequence[pygit2.Commit]
 ) -> tuple[str, list[pygit2.Commit]]:
-    """Return a commit with those of some commits that no other one of `result` precedes, and their rest."""
+    """Split the `left_out` commits of `result` into those before any wanted commit, and the later ones.
+
+    Return one commit that contains the first group, and the list of the later ones. Suppose that `result`
+    adds A, B and C to `head`, and that A and C are left out. The result is then A and [C].
+    """
     unwanted = {commit.id for commit in left_out}
     wanted: set[pygit2.Oid] = set()  # the other commits, and their descendants
     tips: dict[pygit2.Oid, None] = {}

@@ -1,4 +1,4 @@
-"""Puts the net change of a goal on a base.
+"""Applies a goal's net change, from its files before to its files after, to another tree: the new base.
 
 1. git merges the three trees.
 2. Conflicting lines are merged by `merge=union`, and then by the rules for the file's structure.
@@ -47,7 +47,7 @@ class MergeTerms:
 
 
 class Placement(NamedTuple):
-    """A change on its new base."""
+    """The result of applying a goal's change to a new base: the merged files and the conflicts."""
 
     tree: MergedTree
     broken: Mapping[str, str]
@@ -61,7 +61,7 @@ def put_on_base(
     terms: MergeTerms,
     disputed: Mapping[str, str] | None = None,
 ) -> Placement:
-    """Return the files of a base with a change, and those that conflict.
+    """Merge a goal's change into the tree `base`, and return the merged files and the conflicts.
 
     Args:
         change: the edits. All three trees may leave out the same files.

@@ -1,4 +1,4 @@
-"""Computes a file without the changes of a dropped goal, by putting the later ones on the version before.
+"""Computes a file without a dropped goal's changes, by replaying the later changes on the version before.
 
 Unlike a revert, that keeps what the later changes share with the goal, such as a changelog's heading.
 """
@@ -24,7 +24,10 @@ class Version:
 def replay_without(
     versions: Sequence[SeenFile], left_out: Collection[int], terms: MergeTerms
 ) -> Version | None:
-    """Return a file with all of its changes but some; None if one of the others conflicts then."""
+    """Replay a file's `versions` without the changes numbered in `left_out`, and return the result.
+
+    Return None if one of the remaining changes conflicts then.
+    """
     path = versions[-1].path
     contents = {one.entry.blob: one.content for one in versions if one.entry and one.content is not None}
     before: Tree = {}

@@ -70,7 +70,9 @@ class Transport:
 
 
 def read_transport(source: Source, *, follows_user: bool) -> Transport:
-    """Read the transport of a repository. `follows_user`: this process runs on its user's own machine.
+    """Read the settings for ssh, HTTP and credentials with which git reaches a clone's remotes.
+
+    A mirror has none. `follows_user` means that this process runs on its user's own machine.
 
     Raises:
         BadInput: git's configuration is invalid.
@@ -81,7 +83,11 @@ def read_transport(source: Source, *, follows_user: bool) -> Transport:
 
 
 def transport_of(repo: pygit2.Repository, *, follows_user: bool) -> Transport:
-    """Do what `read_transport` does, for a repository on this machine."""
+    """Read a local repository's settings for ssh, HTTP and credentials.
+
+    The repository's own settings can name programs. So they are only used if this process runs on its user's
+    machine (`follows_user`), and that user owns the repository.
+    """
     entries = [entry for entry in read_config(Path(repo.path)) if _KEY.fullmatch(entry.key)]
     if follows_user and os.stat(repo.path).st_uid == os.geteuid():
         return Transport(entries, Path(repo.workdir or repo.path))

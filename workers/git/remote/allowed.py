@@ -23,7 +23,10 @@ _AMBIGUOUS_PATH = re.compile(r"[%;\[\\\x00-\x1f]|(\A|/)\.[. ]*(/|\Z)")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AllowedPlaces:
-    """Patterns in which `*` stands for any text. Without any pattern, all is allowed."""
+    """The repositories and branches that a fleet may use, as patterns in which `*` matches any text.
+
+    If a list has no pattern, it allows everything.
+    """
 
     repositories: tuple[str, ...] = ()
     branches: tuple[str, ...] = ()

@@ -1,4 +1,4 @@
-"""How a branch of the user's clone differs from the remote's, and the git commands that end that."""
+"""Describes how a local branch differs from the remote's, and the git commands that bring them in step."""
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
@@ -15,7 +15,10 @@ _NAMED_FILES = 3
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Divergence:
-    """Commits are listed newest first. A command is empty if it is not needed."""
+    """The commits that a local branch is ahead of and behind its remote, and the commands to sync them.
+
+    Commits are listed newest first. A command is empty if it is not needed.
+    """
 
     ahead: Sequence[pygit2.Commit] = ()
     behind: Sequence[pygit2.Commit] = ()
@@ -33,12 +36,15 @@ class Divergence:
     """The result has all the work of `ahead` in a later version, so a reset loses nothing."""
 
     def after_carrying(self, carried: Collection[str]) -> Self:
-        """Take into account that the goals of some workspaces were all carried onto the remote's branch."""
+        """Return a copy that advises a reset if the `carried` workspaces made all the local-only commits.
+
+        The goals of those workspaces were rebased onto the remote's branch, so a reset loses no work.
+        """
         return replace(self, is_superseded=bool(self.workspaces) and self.workspaces.issubset(carried))
 
     @property
     def manual_merge(self) -> str:
-        """What the user must do before `command`; usually empty."""
+        """The instruction to pull and resolve conflicts by hand before `command`; empty if not needed."""
         if self.is_superseded or not self.conflicts:
             return ""
         files = first_names(self.conflicts, _NAMED_FILES)

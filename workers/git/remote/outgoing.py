@@ -31,7 +31,10 @@ def is_uncommitted_work(commit: pygit2.Commit) -> bool:
 
 
 def newest_pushed(repo: pygit2.Repository, commit: str, tips: Iterable[str]) -> str:
-    """Return a commit or its newest ancestor that is on a server, whose branches have `tips`; else empty."""
+    """Return the newest commit in the history of `commit` that a server has; empty if there is none.
+
+    `tips` are the tips of the server's branches.
+    """
     known = [pygit2.Oid(hex=tip) for tip in set(tips) if tip in repo]
     newest = repo.merge_base_many([pygit2.Oid(hex=commit), *known]) if known else None
     return str(newest or "")
@@ -40,7 +43,10 @@ def newest_pushed(repo: pygit2.Repository, commit: str, tips: Iterable[str]) -> 
 def check_outgoing(
     repo: pygit2.Repository, tip: str, base: str, pushed: str | None, wanted: PullRequestSpec
 ) -> None:
-    """Refuse to push what its user has not allowed.
+    """Raise `BadInput` if pushing a branch would publish something that the user has not allowed.
+
+    That is uncommitted work, a change of CI's configuration, or an agent's commit message that mentions a
+    person or an issue. If the job watches CI, a message that skips CI is refused, too.
 
     Args:
         repo: holds all three commits.

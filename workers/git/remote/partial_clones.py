@@ -33,21 +33,26 @@ class NotFetched(BadInput):
 
 @dataclass(frozen=True, slots=True)
 class FetchRights:
-    """How far a process trusts a clone's settings, which can name any server and any program."""
+    """Limits the fetches for a partial clone: which URLs are allowed, and whether its own settings apply.
+
+    A clone's settings can name any server and any program.
+    """
 
     follows_user: bool = True
     allowed: AllowedPlaces = field(default_factory=AllowedPlaces)
 
 
 def open_with_files(repository: str, ref: str, cache: Path) -> Source:
-    """Do what `open_source` does, for a user's command that reads the files of the commit."""
+    """Open a repository at a ref, and fetch the files of that commit which a partial clone lacks."""
     source = open_source(repository, ref, cache)
     fetch_files(source.repo, [source.commit])
     return source
 
 
 def fetch_files(repo: pygit2.Repository, commits: Sequence[str], rights: FetchRights | None = None) -> None:
-    """Fetch all files of these commits. Without `rights`, only a user's own command fetches.
+    """Fetch the files of these commits that a partial clone lacks.
+
+    Without `rights`, nothing is fetched unless this process is a user's own command.
 
     Raises:
         NotFetched: some are still missing.

@@ -1,4 +1,4 @@
-"""What merging pull requests would give, and how their heads have changed. No ref is written."""
+"""Trial-merges the heads of pull requests, and compares a head with earlier ones. No ref is written."""
 
 from collections.abc import Callable, Container, Iterator, Sequence
 
@@ -34,11 +34,12 @@ def find_same_work(
     plain: Container[str],
     name_meetings: Callable[[str, str], str],
 ) -> Iterator[str]:
-    """Yield the earlier heads from which only merges of the base have led to `head`.
+    """Yield a pull request's earlier heads that differ from `head` only by merges of the base branch.
 
-    A merge commit can hold any edit. So it counts only if it is one of the fleet's `plain` merges, or if git
-    arrives at the same tree, as after the forge's button "Update branch". A merge in which both sides have
-    changed one function never counts, since the reviewers have not seen that function.
+    A merge commit can hold any edit. So it counts only if the fleet made it and lists it in `plain`, or if
+    git arrives at the same tree, as after the forge's button "Update branch". A merge in which both sides
+    have changed one function never counts, since the reviewers have not seen that function. `name_meetings`
+    names such functions for the two parents of a merge.
     """
     while len(parents := repo[head].peel(pygit2.Commit).parent_ids) == 2:
         earlier, taken = map(str, parents)

@@ -26,7 +26,9 @@ class PullRequestTarget:
 
 
 def find_target(source: Source, ref: str, wanted: PullRequestSpec) -> PullRequestTarget:
-    """Fill in the defaults of a job's `pull_request`. `ref` is the job's, with `HEAD` resolved.
+    """Return the URLs of the repositories that get a job's pull request and its branch, and the base.
+
+    Values that `wanted` leaves out follow from git's settings for `ref`, the job's ref with `HEAD` resolved.
 
     A local repository is only pushed to its own remotes, so that a job can't send it anywhere else.
 
@@ -47,7 +49,7 @@ def find_target(source: Source, ref: str, wanted: PullRequestSpec) -> PullReques
 def find_remotes(
     repo: pygit2.Repository, ref: str, wanted: PullRequestSpec, *, fallback: str = "origin"
 ) -> PullRequestSpec:
-    """Return a `pull_request` with the names of both remotes and of the base branch filled in.
+    """Return `wanted` with its remote, fork and base branch filled in from git's settings for `ref`.
 
     `fallback` is the remote of a ref that tracks none.
     """

@@ -202,9 +202,10 @@ def _objects_of(repo: pygit2.Repository) -> dict[str, str]:
 
 
 def missing_objects(repo: pygit2.Repository, commits: Sequence[str]) -> list[str]:
-    """Return the trees and blobs to fetch for some commits, as far as the present trees show them.
+    """Return the ids of the trees and blobs of these commits that a partial clone lacks.
 
-    There are none if they exceed what a checkout may have: the download would only delay that refusal.
+    Objects below a missing tree are only found after that tree was fetched. The list is empty if more are
+    missing than a checkout may have files, since the download would only delay that refusal.
     """
     trees = {str(repo[commit].peel(pygit2.Commit).tree_id) for commit in commits}
     missing = {tree for tree in trees if tree not in repo}

@@ -93,7 +93,10 @@ class GitFailed(Exception):
 
     @property
     def refusal(self) -> type[NoAccess]:
-        """The type of error if the host has refused."""
+        """The exception class to raise if the host has refused: `NoAccess`, or `DoubtfulRefusal`.
+
+        A refusal is doubtful if an outage could look the same, as with HTTP 404 or a full disk on the server.
+        """
         # Some proxies answer with 404 while the server behind them restarts.
         if self.http_status == HTTPStatus.NOT_FOUND or self.rejection in _NOT_STORED:
             return DoubtfulRefusal

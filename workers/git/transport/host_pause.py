@@ -25,7 +25,7 @@ class _Host:
 
 
 class HostPause:
-    """One worker's waits for git hosts and forges."""
+    """Remembers which git hosts and forges are silent or rate-limited, so that a worker's tasks wait."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
@@ -33,7 +33,7 @@ class HostPause:
 
     @contextmanager
     def obeying(self, name: Hashable) -> Iterator[None]:
-        """Run a block that uses a host.
+        """Run a block that uses the host `name`, unless the host is paused. Note its time-outs and limits.
 
         Raises:
             Paused: the host's rate limit is used up.

@@ -1,7 +1,8 @@
-"""Distinguishes a git host's refusal from an outage, by statuses and a control run.
+"""Decides whether a failed git command was refused by the host, or the host is down.
 
 git exits with the same status for both, and a remote may print any words. So this reads the status lines of
-`push --porcelain`, git's traces of HTTP and of its own protocol, and how far ssh has come.
+`push --porcelain`, git's traces of HTTP and of its own protocol, and how far ssh has come. If that does not
+decide it, a *control run* follows: a command that needs the same rights, but transfers no objects.
 """
 
 import re
@@ -28,7 +29,7 @@ case $status in 0|255) ;; *) touch "$MARKS_OF_SSH/HOSTNAME";; esac; return $stat
 
 
 class HostReply(Enum):
-    """The part of a git host in a failed command."""
+    """The cause of a failed git command: the host has refused it, is down, or works when asked again."""
 
     REFUSED = auto()
     DOWN = auto()
@@ -37,7 +38,7 @@ class HostReply(Enum):
 
 
 class TracedRun(NamedTuple):
-    """A git command that has ended, with its trace."""
+    """The result of a finished git command, with git's trace of its HTTP requests."""
 
     result: ProgramResult
     trace: bytes = b""
@@ -55,14 +56,17 @@ class TracedRun(NamedTuple):
 
     @property
     def rejection(self) -> str:
-        """The status of a ref that a push could not move; empty if there is none."""
+        """git's reason for rejecting a pushed ref, such as `stale info`; empty if none was rejected."""
         if match := _REJECTED_REF.search(self.result.stdout):
             return match[1].decode(errors="replace")
         return ""
 
 
 def trace_variables(path: str, *, is_control: bool) -> dict[str, str]:
-    """Return the variables that make git write the trace of a `TracedRun` to a file."""
+    """Return the environment variables that make git write a trace of its HTTP requests to `path`.
+
+    With `is_control`, git also traces its own protocol and its child processes.
+    """
     variables = dict.fromkeys(("GIT_TRACE_BARE", "GIT_TRACE_CURL_NO_DATA", "GIT_TRACE_REDACT"), "1")
     variables["GIT_TRACE_CURL"] = path
     if is_control:
@@ -76,7 +80,11 @@ def find_reply(
     ssh: str,
     run_control: Callable[[Sequence[str], Mapping[str, str]], TracedRun],
 ) -> HostReply:
-    """Judge a failed listing, fetch or push. `run_control` takes git's arguments and further variables."""
+    """Return whether the host refused a failed `ls-remote`, `fetch` or `push`, is down, or works.
+
+    If the statuses don't show that, `run_control` is called with git's arguments and extra environment
+    variables, to try the same remote without transferring objects.
+    """
     if failed.rejection == HTTPStatus.INTERNAL_SERVER_ERROR.phrase:  # GitHub's status of a ref for HTTP 500
         return HostReply.DOWN
     if failed.rejection or (failed.has_http_refusal and failed.http_status not in _ROUTINE):

@@ -1,7 +1,7 @@
-"""Lets the parts of one step, such as an import, share one listing of a remote's refs.
+"""Caches the output of `git ls-remote` during one step of a task, such as an import, to save requests.
 
 A commit that is pushed during a step might as well have come just after it, and the next step lists the refs
-again. No listing outlives its step or permits a push: the server compares the branch when it moves it.
+again. A stale listing can't cause a wrong push, since the server compares the branch's tip when it moves it.
 """
 
 from collections.abc import Iterator
@@ -15,7 +15,10 @@ _SHARED = ContextVar[dict[str, RefListing] | None]("listings", default=None)
 
 @contextmanager
 def sharing_listings() -> Iterator[None]:
-    """Make a block one step. It must not wait for an agent, a check or a person."""
+    """Cache each remote's list of refs for the duration of the block.
+
+    The block must be short: it must not wait for an agent, a check or a person.
+    """
     token = _SHARED.set({})
     try:
         yield
@@ -24,7 +27,7 @@ def sharing_listings() -> Iterator[None]:
 
 
 def shared_listing(url: str) -> RefListing | None:
-    """Return the refs that this step has mirrored; None if the remote has to be asked."""
+    """Return a remote's refs as cached in this `sharing_listings` block; None if they are not cached."""
     return (_SHARED.get() or {}).get(url)
 
 
@@ -34,6 +37,6 @@ def share_listing(url: str, listing: RefListing) -> None:
 
 
 def forget_listings() -> None:
-    """Make this step ask again, after a sign that a remote has changed."""
+    """Clear the refs that this `sharing_listings` block has cached, since a remote may have changed."""
     if shared := _SHARED.get():
         shared.clear()

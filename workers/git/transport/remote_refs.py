@@ -1,8 +1,8 @@
 """Lists the branches, the tags and the `HEAD` of a remote repository.
 
-`git ls-remote` can have the server send all refs, or only branches and tags, but those not with `HEAD`. A
-forge keeps a ref for each past pull request, which can make megabytes. So the default branch of such a
-repository is remembered for a while. For any other, the whole listing is cheaper: it takes one request.
+`git ls-remote` can ask for all refs, or only for branches and tags, in which case it gets no `HEAD`. A forge
+keeps a ref for each past pull request, so the whole list can have megabytes. For such a repository, the
+default branch is remembered for 15 minutes, and only branches and tags are listed meanwhile.
 """
 
 import os

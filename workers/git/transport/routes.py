@@ -27,7 +27,7 @@ class GitLogin(NamedTuple):
     token: RenewedToken
 
     def run(self, command: Callable[..., str], config: Mapping[str, str], further: Mapping[str, str]) -> str:
-        """Call a partial `git` with the token, and once more if that has expired."""
+        """Call `command`, which runs git, with the token. After HTTP 401, retry once with a renewed token."""
         settings = {key: value for key, value in config.items() if not key.startswith("credential.")}
         # The empty helper turns off the user's own, which would store the token in a file.
         settings |= {"credential.helper": "", f"credential.{self.origin}.helper": _HELPER % self.user}
@@ -41,7 +41,7 @@ class GitLogin(NamedTuple):
 
 
 class Route(NamedTuple):
-    """The way to a remote repository. Each part may hold credentials."""
+    """The URL, git settings and token with which git reaches a remote. Each may hold credentials."""
 
     url: str
     config: Mapping[str, str] | None = None
@@ -56,7 +56,11 @@ class Route(NamedTuple):
         config: Mapping[str, str] | None = None,
         further: Mapping[str, str] | None = None,
     ) -> str:
-        """Do what `git` does. A token may be for other repositories, so git's own credentials come second."""
+        """Run a git command with this route's settings and token, and return its standard output.
+
+        If the token is refused, the command is retried with git's own credentials, since the token may be for
+        other repositories.
+        """
         settings = {**(self.config or {}), **(config or {})}
         command = partial(git, repository, arguments, deadline=deadline, config=settings, further=further)
         if self.login is None:

@@ -1,4 +1,4 @@
-"""Ends a transfer in which nothing moves. git has such a limit only for HTTP."""
+"""Ends a git transfer that makes no progress for a minute. git has such a limit only for HTTP."""
 
 import time
 
@@ -11,7 +11,7 @@ SILENT_SECONDS = 60.0
 
 
 class SilenceWatch:
-    """Watches one git command and its helpers."""
+    """Detects a stalled git command, from the bytes and the CPU time of git and its child processes."""
 
     def __init__(self, subcommand: str) -> None:
         self._subcommand = subcommand

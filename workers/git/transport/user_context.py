@@ -1,7 +1,7 @@
-"""Where a user runs a command or a client. The processes of a deployed fleet keep the defaults.
+"""Holds the directory in which a user runs a command, and the function that finds git's route to a URL.
 
-These are context variables, since one Python program may have clients in several directories.
-`working_in` sets both.
+The processes of a deployed fleet keep the defaults. Both are context variables, since one Python program may
+have clients in several directories. `forge.user_directory.working_in` sets them.
 """
 
 from collections.abc import Callable

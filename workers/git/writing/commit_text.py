@@ -35,7 +35,8 @@ def subject_from(text: str) -> str:
 def purpose_of(text: str) -> str:
     """Return one sentence of a goal or a commit message that adds to its title; empty if there is none.
 
-    The first one often only describes a problem. So the first request is preferred, if it is in English.
+    The first sentence often only describes a problem. So an early one that begins with a verb such as "Add"
+    or "Remove" is preferred.
     """
     title, _, body = text.strip().partition("\n")
     lines = [line for line in body.split("\n") if not is_trailer(line)]
@@ -49,9 +50,11 @@ def purpose_of(text: str) -> str:
 
 
 def default_message(task: Task, requests: Iterable[UserMessage] = ()) -> str:
-    """Return the message of a commit that no agent describes. `requests` have asked for its change.
+    """Return a commit's title if the agent wrote no message: from the task, a request, or the goal.
 
-    It is only a title: the rest of a goal or a request, like any rule, instructs the agent.
+    The task's `commit_title` comes first, then the first of the user's `requests` that is neither a rule nor
+    a question. There is no body, since the rest of a goal or a request consists of instructions for the
+    agent.
     """
     texts = (request.title_text for request in requests if not (request.is_rule or request.question))
     return task.commit_title or subject_from(next(texts, task.goal))
@@ -68,7 +71,10 @@ def message_from(text: str) -> str:
 
 
 def tidy(message: str) -> str:
-    """Give a message that was written for a commit a plain title. Nothing of it is lost."""
+    """Return a commit message with a short title without Markdown, and with long lines wrapped.
+
+    If the title has to be shortened, its whole text becomes the first paragraph of the body.
+    """
     first, _, body = message.strip().partition("\n")
     line = plain_line(re.sub("^#{1,6} ", "", first))
     title = _shortened(line)

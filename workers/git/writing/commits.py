@@ -43,7 +43,7 @@ _IDENTITY = re.compile(r"[^<>\x00-\x1f\x7f-\x9f\u2028\u2029]+ <[^<>\s]+>")
 
 @dataclass(frozen=True, slots=True)
 class Joined:
-    """Several changes that get one commit."""
+    """The tree and the further parents of a single commit that stands for several changes."""
 
     tree: str
     parents: Sequence[str]
@@ -53,7 +53,7 @@ class Joined:
 
 @dataclass(frozen=True, slots=True)
 class Landed:
-    """A change with all that its commit needs."""
+    """A landed change, with the file contents and the parents that are needed to write its commit."""
 
     change: Change
     contents: Mapping[str, bytes]
@@ -69,7 +69,7 @@ class Landed:
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """The repository's rules for the files that are written to it."""
+    """Decides which files can be committed to a repository, and how commit messages are written there."""
 
     attributes: Attributes
     committed: Container[str]
@@ -81,9 +81,9 @@ class Rules:
     has_short_trailers: bool = True
 
     def why_unwritable(self, path: str, entry: Entry) -> str:
-        """Return why a file is not written; empty if it is.
+        """Return why a file can't be committed, such as its need for a git filter; empty if it can.
 
-        What people have committed has been through any filter, also if it moves.
+        Content that people have committed at any path needs no filter, since it has been through one already.
         """
         if path in self.hidden:
             return "it is a directory of files whose names are not UTF-8"

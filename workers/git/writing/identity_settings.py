@@ -1,4 +1,7 @@
-"""The settings behind `identity`. Every process holds them, so this module does not load libgit2."""
+"""A worker's settings for the name, address and signing key of its commits.
+
+Every process holds them, so they are apart from `identity`, which loads libgit2.
+"""
 
 from dataclasses import dataclass
 

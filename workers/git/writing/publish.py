@@ -1,4 +1,4 @@
-"""Moves the branch of a workspace: by plumbing, without a work tree, and never away from anybody's commits.
+"""Moves a workspace's result branch without using a work tree, and without losing anybody's commits.
 
 In a local repository the branch is a ref that libgit2 writes, which runs neither hooks nor filters; to a URL
 it is pushed from the mirror. Both are compare-and-swap.
@@ -63,9 +63,9 @@ def branch_tip(source: Source, branch: str) -> str | None:
 
 
 def confirm_tip(source: Source, branch: str, expected: str | None) -> str | None:
-    """Do what `branch_tip` does, without asking a remote whose listing in this step has the `expected` tip.
+    """Return a branch's tip. Don't ask the remote if the cached list of its refs shows the `expected` tip.
 
-    Any other tip is read again, since the listing may be older than the expectation.
+    Any other cached tip is read again, since the list may be older than the expectation.
     """
     if isinstance(source.location, Remote):
         listing = shared_listing(source.location.url)
@@ -116,7 +116,7 @@ def move_branch(source: Source, branch: str, current: str | None, tip: str) -> b
 
 
 def check_free(source: Source, branch: str) -> None:
-    """Refuse a branch that could not be written, before anything is done for it.
+    """Raise `BadInput` before a job starts if its result branch could not be written later.
 
     A result branch may be checked out: its user is looking at the work, and publishing waits for that.
 

@@ -1,1 +1,5 @@
-"""The operator's tools: `operations` for diagnosis and repair, `audit`, and `migration` for old logs."""
+"""The operator's tools, behind commands such as `convoy doctor`, `audit`, `prune` and `migrate`.
+
+`operations` diagnoses and repairs a fleet, `audit` checks its state against the logs, `pruning` deletes
+finished work, and `migration` converts logs of an old format.
+"""

@@ -1,4 +1,7 @@
-"""Checks that each change of a job with `accept` is an approved proposal, or its clean merge."""
+"""Audits jobs that require reviews (`accept`): each landed change must be what its reviewers approved.
+
+A clean merge of the approved proposal with other work also passes.
+"""
 
 from collections.abc import Iterator
 
@@ -15,7 +18,7 @@ from codeconvoy.workers.runtime.projection.protocol import Change
 
 
 def needs_approval(job: JobState, change: Change) -> bool:
-    """Return whether a change is an agent's work for a job that holds such work."""
+    """Return whether a change needed approval: an agent wrote it, in a job that holds work for review."""
     state = job.tasks.get(change.task_id)
     if job.spec is None or not job.spec.accept.holds or state is None:
         return False
@@ -25,7 +28,7 @@ def needs_approval(job: JobState, change: Change) -> bool:
 def approval_faults(
     job: JobState, change: Change, landed: Proposed, approved: Proposed | None
 ) -> Iterator[str]:
-    """Yield why a change should not have landed.
+    """Yield the reasons why a change should not have landed, such as missing votes or unreviewed edits.
 
     Args:
         job: the job of the change. The votes are counted from its tasks, not from the approval.

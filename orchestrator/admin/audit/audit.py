@@ -94,7 +94,9 @@ class Sources:
 async def audit(
     sources: Sources, progress: Callable[[int, int], None] = lambda passed, total: None
 ) -> Report:
-    """Compare everything. `progress` is called with the number of offsets that were passed, and of all.
+    """Run all checks of `convoy audit`, and return a report of the differences from the `proposals` log.
+
+    `progress` is called with the number of offsets that were read so far, and their total.
 
     Raises:
         Unavailable: a log or Redis can't be read, or a record is of an unknown schema.
@@ -105,7 +107,7 @@ async def audit(
 
 @dataclass(slots=True)
 class _Expected:
-    """The state that follows from `proposals`."""
+    """The events and answers that the other topics must hold, as computed by folding `proposals`."""
 
     events: dict[str, bytes] = field(default_factory=dict)
     """The digest of each expected event, by event id."""
@@ -339,7 +341,10 @@ def digest(value: object) -> bytes:
 
 
 def answer_in(fact: JobFact) -> object | None:
-    """Return the outcome of a proposal that a fact reports, or None for other facts."""
+    """Return the part of a job's fact that the detector derived from `proposals`; None if there is none.
+
+    The audit compares these parts, such as the kind of a round's answer and the number of its change.
+    """
     match fact.payload:
         case RoundAnswered(answer=answer) | CloseAnswered(answer=answer):
             return answer.kind, answer.change
@@ -359,7 +364,7 @@ def names_in(fields: Mapping[str, bytes]) -> Sequence[str]:
 
 
 def changes_in(report: Report, fields: Mapping[str, bytes], workspace: str) -> Sequence[Change]:
-    """Return the changes of a workspace, in order. Their numbers have no gaps."""
+    """Return a workspace's changes from the projection's `fields`, and report any gap in their numbers."""
     changes = []
     for number in range(1, head_in(fields[head_field(workspace)]).changes + 1):
         raw = fields.get(change_field(workspace, number))
@@ -371,7 +376,7 @@ def changes_in(report: Report, fields: Mapping[str, bytes], workspace: str) -> S
 
 
 def check_line(report: Report, workspace: str, changes: Sequence[Change]) -> None:
-    """Check that each change is based on the previous one, so that none is overwritten unseen."""
+    """Report each change that starts from another version of a file than the previous change has left."""
     held: dict[str, Entry | None] = {}
     for change in changes:
         for path, before, after in change.files:

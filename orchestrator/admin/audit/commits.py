@@ -30,9 +30,10 @@ from codeconvoy.workers.runtime.projection.protocol import Change, SeenFile, Wor
 async def audit_commits(
     report: Report, workspaces: Workspaces, jobs: Jobs, name: str, changes: Sequence[Change], cache: Path
 ) -> None:
-    """Compare what a workspace has published with its changes up to there.
+    """Check that a workspace's branch has one commit for each published change, and the expected files.
 
-    The branch of a workspace that a later one has replaced is its user's to delete or rewrite.
+    Differences are added to `report`. If a later workspace has replaced this one, its user may have deleted
+    or rewritten the branch, and that is not reported.
     """
     view = await read_followed(workspaces, name)
     if view is None or view.published is None or not view.published.change:

@@ -1,4 +1,7 @@
-"""Checks the invariants of gates, record by record, while the audit folds `proposals` again."""
+"""Audits the gate: only changes that passed the check may count as green, and be published.
+
+The rules are checked record by record, while the audit folds `proposals` again.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -20,7 +23,10 @@ from codeconvoy.workers.runtime.bus.records import decoded
 
 @dataclass(slots=True)
 class GateHistory:
-    """The history of one workspace's gate, as read from its records. It does not rely on the fold's order."""
+    """What the audit has seen of one workspace's gate: which snapshots passed, and which rounds ended.
+
+    It is built from the records themselves, so that it can check the detector's fold.
+    """
 
     passed: set[int] = field(default_factory=set)
     """The snapshots that have passed the check."""
@@ -31,7 +37,10 @@ class GateHistory:
     """The stamps of the current batch that have landed so far, in order."""
 
     def violations(self, before: Workspace, record: ProposalRecord, after: Workspace) -> Iterator[str]:
-        """Take one step of the fold, and yield the invariants that it breaks."""
+        """Note one record of `proposals`, and yield a description of each rule of the gate that it breaks.
+
+        `before` and `after` are the workspace's state around the record.
+        """
         match record.payload:
             case Void():
                 self.ended.add((record.task_id, record.round))
@@ -87,7 +96,7 @@ class GateHistory:
 
 
 class AuditedDetector(Detector):
-    """A detector that reports each step which breaks an invariant of a gate."""
+    """The detector's fold, which also adds each violation of the gate's rules to the audit's report."""
 
     def __init__(self, codec: Codec, topics: Topics, report: Report) -> None:
         super().__init__(codec, topics)

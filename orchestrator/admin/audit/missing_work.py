@@ -1,4 +1,4 @@
-"""Decides whether published work that has left its branch is lost.
+"""Decides whether work is lost if the commit that published it is no longer on the result branch.
 
 It is lost if `convoy status` would still offer it, and git has no copy of it. So it is not lost if:
 
@@ -26,9 +26,10 @@ from codeconvoy.workers.runtime.projection.protocol import Change
 
 
 def is_lost(source: Source, recorded: ResultLedger, tip: str | None, pull: PullRecord | None) -> bool:
-    """Return whether a result is lost, given that its branch, which is at `tip`, lacks the published commit.
+    """Return whether a workspace's published work is lost, given that its result branch lacks the commit.
 
-    `source` is at the branch that the result is for.
+    The work is lost if `convoy status` would still offer it, and git has no copy of it. `tip` is the result
+    branch's tip, or None if that is deleted. `source` is open at the branch that the result is for.
     """
     if not _offered_changes(recorded) or (pull is not None and pull.report.stage.has_ended):
         return False

@@ -1,4 +1,4 @@
-"""Checks that the work of every task is based on the tasks that it needs."""
+"""Audits the order of tasks: a task must have started from a snapshot with the tasks that it `needs`."""
 
 from collections.abc import Iterable, Iterator
 

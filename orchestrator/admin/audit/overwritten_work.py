@@ -1,9 +1,10 @@
-"""Finds changes after which concurrent work is gone, although their agent had no notice of it.
+"""Audits for lost work: finds changes that undid another agent's change without their agent being told.
 
 It compares the contents of the files, so it does not rely on what a worker has found.
 
-Suppose that change 9 began on snapshot 3, and that its agent was resumed on snapshot 6. The agent then
-answers for the changes 4 to 6. The changes 7 and 8 were merged by the job's strategies, and may lose by them.
+Suppose that the agent of change 9 began on snapshot 3, and was resumed on snapshot 6. It is then responsible
+for keeping the changes 4 to 6. The changes 7 and 8 were combined with its work by the job's merge strategies,
+which may drop edits, so those two are not checked.
 """
 
 import asyncio

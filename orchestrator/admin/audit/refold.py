@@ -30,7 +30,7 @@ def ignore_outputs(record: Record, outputs: Sequence[Outgoing]) -> None: ...
 
 
 class Refold[S]:
-    """The fold of one partition, from its first record on, into a store of its own."""
+    """Folds one partition of a topic again from its first record, into a store apart from the live one."""
 
     def __init__(
         self,

@@ -53,7 +53,7 @@ class Migration:
         """The first two bytes of each record that is not in format 0."""
 
     async def run(self) -> MigrationSummary | None:
-        """Migrate. Return None if there is no old data.
+        """Convert the old topics, and write the new records. Return a summary; None without old data.
 
         Raises:
             BadInput: the old fleet is running, or the new prefix holds other data.

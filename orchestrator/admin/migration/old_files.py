@@ -20,7 +20,7 @@ TESTED = "TEST_EXECUTED"
 
 
 class OldVersion(NamedTuple):
-    """A file's content with the event that gets the credit for it, or that has judged it."""
+    """A version of a file in the old log, with the event that wrote it, or that reviewed or tested it."""
 
     event: OldEvent
     content: bytes | None
@@ -29,7 +29,7 @@ class OldVersion(NamedTuple):
 
     @property
     def entry(self) -> Entry | None:
-        """The content as git names it; None if the file is deleted."""
+        """The version's git blob id and mode; None if the file is deleted."""
         mode = Mode.EXECUTABLE if self.executable else Mode.FILE
         if self.content is None:
             return None
@@ -37,7 +37,7 @@ class OldVersion(NamedTuple):
 
 
 class OldFile:
-    """The history of one file."""
+    """Folds one file's events of format 0 into a linear list of versions, and keeps all its valid edits."""
 
     def __init__(self, events: Iterable[OldEvent], dead: Collection[str]) -> None:
         """`dead` names the edits that the old fleet refused, also for exceeding the limits of its memory."""
@@ -59,7 +59,7 @@ class OldFile:
                 self.edits[event.event_id] = version
 
     def is_settled(self, version: OldVersion) -> bool:
-        """Return whether readers saw this edit, or a resolution has decided about it."""
+        """Return whether an edit became the file's visible version, or was part of a resolved conflict."""
         return version.event.event_id in self._settled
 
     def _fold(self, event: OldEvent) -> None:

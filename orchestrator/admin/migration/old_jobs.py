@@ -42,7 +42,7 @@ class NewChange(NamedTuple):
 
 
 class OldJob:
-    """The facts of one job, of which at least one is its submission."""
+    """One job as read from the old `jobs` topic. Its facts must include its submission."""
 
     def __init__(self, facts: Sequence[OldFact]) -> None:
         self.job_id = facts[0].job_id
@@ -79,7 +79,11 @@ class OldJob:
         return sorted(self._rounds.keys() - {"", *(task.task_id for task in self._tasks())})
 
     def restored(self, changes: Sequence[NewChange], forked: Collection[str]) -> Iterator[FactPayload]:
-        """Yield the new facts. `forked` names the tasks whose edits wait in unresolved conflicts."""
+        """Yield the facts that recreate this job in the new `jobs` topic, with its tasks and model calls.
+
+        `changes` are the job's changes in the new workspace. `forked` names the tasks whose edits were in
+        unresolved conflicts.
+        """
         resolved = {fact["conflict_id"]: fact["strategy"] for fact in self._all("FileSettled")}
         yield JobRestored(
             spec=self.spec,
@@ -206,7 +210,7 @@ def _unbatched(payloads: Sequence[dict[str, Any]]) -> Iterator[dict[str, Any]]:
 
 
 def strategy_of(name: str) -> Strategy:
-    """Return today's strategy. Equal edits had one of their own, and git's merge joins them too."""
+    """Convert the name of a merge strategy in format 0 to a `Strategy`. `identical` becomes `three_way`."""
     if name == "identical":
         return Strategy.THREE_WAY
     return Strategy(name)

@@ -18,7 +18,7 @@ from codeconvoy.schemas.text import decoding
 
 
 class OldHunk(msgspec.Struct):
-    """Replaces `removed` lines, from line `start` on, with `lines`."""
+    """One hunk of a patch in format 0: `removed` lines, from line `start` on, are replaced with `lines`."""
 
     start: int
     removed: int
@@ -26,7 +26,10 @@ class OldHunk(msgspec.Struct):
 
 
 class OldPatch(msgspec.Struct):
-    """An edit's change to its first parent. Without a `result_sha256`, the edit deleted the file."""
+    """An edit in format 0, as hunks against its first parent version or as the whole new content.
+
+    Without a `result_sha256`, the edit deleted the file.
+    """
 
     result_sha256: str | None
     hunks: tuple[OldHunk, ...] = ()
@@ -35,7 +38,7 @@ class OldPatch(msgspec.Struct):
 
 
 class OldPayload(msgspec.Struct):
-    """The fields of all types of event together."""
+    """The payload of any event in format 0. It has the fields of all event types, each with a default."""
 
     patch: OldPatch | None = None
     summary: str = ""

@@ -38,7 +38,7 @@ class MigrationSummary:
 
 
 class MigrationPlan:
-    """The new logs."""
+    """The records that a migration will write, by partition, and a summary of them for the user."""
 
     def __init__(self, topics: Topics, open_commit: Callable[[str, str], Source]) -> None:
         self.summary = MigrationSummary(topics.prefix)
@@ -47,7 +47,10 @@ class MigrationPlan:
         self._open_commit = open_commit
 
     def add(self, events: Iterable[OldEvent], facts: Iterable[OldFact]) -> None:
-        """Plan the records for the old ones, which are in log order. Repeated ones count once."""
+        """Convert old events and job facts, given in log order, and append the new records to the plan.
+
+        Duplicates among the old records are skipped.
+        """
         files = defaultdict[str, dict[str, dict[str, OldEvent]]](dict)
         for event in events:
             files[event.workspace].setdefault(event.file_path, {}).setdefault(event.event_id, event)

@@ -1,4 +1,6 @@
-"""Turns the files of an old workspace into proposals, and tries each on the fold that will decide it.
+"""Converts the file histories of a workspace in format 0 into records for the `proposals` topic.
+
+Each record is first run through the detector's fold, so that one which would be refused is left out.
 
 The new workspace opens at the last commit that an old job read, because the commits before it may be gone or
 already contain agents' work. A file's history then begins with the import of what it held at first.
@@ -44,7 +46,7 @@ NO_COMMIT = "0" * 40
 
 
 class NewWorkspace:
-    """The records that restore one workspace."""
+    """Builds the `proposals` records that recreate one old workspace in the present format."""
 
     def __init__(self, name: str, jobs: Sequence[OldJob], log: list[ProposalRecord]) -> None:
         """`log` is the workspace's partition of `proposals`, to which the records are appended."""
@@ -62,7 +64,10 @@ class NewWorkspace:
         self._held: dict[tuple[str, Entry | None], File] = {}
 
     def restore(self, files: Mapping[str, OldFile], source: Source | None) -> None:
-        """Make all records. `source` is the repository at the last import; None if it can't be read."""
+        """Append the records that open the workspace, land its files' versions in order, and close its jobs.
+
+        `source` is the repository at the last commit that an old job imported; None if it can't be read.
+        """
         tree = files_of(source.repo, source.commit) if source else {}
         self._open(source.commit if source else NO_COMMIT, tree)
         # Files were on different partitions, so only timestamps order the edits of different files.

@@ -1,4 +1,4 @@
-"""Findings about coding agents, from one tiny turn of each."""
+"""Tests each configured coding agent with one tiny, paid turn, for `convoy doctor`."""
 
 import asyncio
 import os
@@ -33,7 +33,10 @@ async def try_agents(
     redact: Redactor,
     on_note: Callable[[str], None],
 ) -> AsyncIterator[Finding]:
-    """Make one paid turn of each coding agent that has a model. Roles that are set up alike share one."""
+    """Run one paid trial turn of each coding agent that has a model, and yield the findings.
+
+    Roles with the same model and options share one turn.
+    """
     alike: dict[object, list[Role]] = {}
     for role in roles:
         if role.provider == CODING_AGENT and role.options.keys() & {"preset", "key"}:

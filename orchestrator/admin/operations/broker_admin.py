@@ -1,4 +1,4 @@
-"""Lists and deletes groups and topics of a Kafka broker, for operators."""
+"""A blocking Kafka admin client for operators' commands: lists, inspects and deletes topics and groups."""
 
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, wait
@@ -23,7 +23,7 @@ type Describe = Callable[[AdminClient], Mapping[str, Future[Any]]]
 
 
 class BrokerAdmin:
-    """An admin client. All calls block, for little longer than its `seconds`.
+    """A Kafka admin client. Each call blocks, for little longer than the timeout `seconds`.
 
     They raise `Unavailable` if the broker does not answer, or refuses.
     """

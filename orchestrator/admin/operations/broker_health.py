@@ -1,4 +1,7 @@
-"""Finds what keeps a Kafka from serving a fleet: by using a topic, and by asking for this user's rights."""
+"""Checks the Kafka broker for `convoy doctor`: its version, topics and ACLs, and which processes run.
+
+It also writes and reads a record on a temporary topic.
+"""
 
 import asyncio
 import os
@@ -45,7 +48,9 @@ type Allowed = Mapping[tuple[Resource, str], frozenset[str]]
 async def diagnose_broker(
     settings: Settings, connection: Connection, processes: Sequence[str], pools: Sequence[str] = ()
 ) -> AsyncIterator[Finding]:
-    """Yield the findings about the broker, for a user who is to run `processes`; none: any.
+    """Check the Kafka broker, its topics and this user's ACLs, and yield the findings.
+
+    The ACLs are checked for running `processes`, or for all processes if none is named.
 
     Raises:
         BadInput: there is no such process.
@@ -128,7 +133,7 @@ def _allowed(admin: BrokerAdmin, needed: Mapping[str, Sequence[Right]]) -> Allow
 
 
 def missing_rights(rights: Sequence[Right], allowed: Allowed) -> Sequence[Right]:
-    """Return the rights that this user lacks. A prefix covers all known resources below it."""
+    """Return those of `rights` that are not `allowed`. A prefixed right must hold for each such name."""
 
     def has(right: Right) -> bool:
         return all(

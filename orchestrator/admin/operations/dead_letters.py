@@ -25,7 +25,7 @@ READ_SECONDS = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Letter:
-    """A record that could not be handled."""
+    """A dead letter: a record that a process could not handle, and has copied to the dead-letters topic."""
 
     id: str
     """PARTITION/OFFSET on the dead-letters topic."""
@@ -90,7 +90,7 @@ def letters_in(records: Sequence[Record], codec: Codec) -> Mapping[str, Letter]:
 
 
 async def retry(fleet: Fleet, chosen: Sequence[Letter]) -> None:
-    """Append the letters to the partitions that they came from, and mark them, all or none.
+    """Write dead letters back to their original partitions, and mark them as retried, in one write.
 
     Raises:
         BadInput: one was put back already.

@@ -59,7 +59,10 @@ _URL_LOGIN = re.compile(r"(?<=://)[^\s/]+@")
 
 
 def describe_view(toolchains: Toolchains) -> Iterator[Finding]:
-    """Yield one finding for each kind of thing that sandboxes get, without values or logins."""
+    """Yield findings that list what sandboxes can see, such as PATH, read-only folders and mirrors.
+
+    The values of variables and all logins are left out.
+    """
     web = toolchains.web
     paths = outermost((*system_files(), *interpreter_directories(), *toolchains.paths))
     lists = {
@@ -104,10 +107,10 @@ async def examine(
     agents: Sequence[str] = (),
     has_commands: bool = False,
 ) -> list[Finding]:
-    """Run all checks, also after one has failed. The findings contain no secrets.
+    """Run all checks of `convoy doctor`, even after one has failed. The findings contain no secrets.
 
     Args:
-        processes: those that this user of Kafka is to run; none: any.
+        processes: the fleet's processes whose Kafka rights are checked; empty for all of them.
         calls_models: whether to try each model and coding agent, which costs a little.
         on_note: called before each turn of a coding agent.
         agents: the roles that the project names.
@@ -165,7 +168,7 @@ def _versions() -> Finding:
 
 
 def diagnose_bounds(settings: Settings) -> Iterator[Finding]:
-    """Warn of the bounds that the operator of a shared fleet has not set."""
+    """On a shared fleet, yield a note for each unset limit on submitters, such as CONVOY_ALLOW_BRANCHES."""
     if is_users_machine(settings):
         return
     risks = {

@@ -8,7 +8,7 @@ from codeconvoy.schemas.errors import BadInput, ConvoyError, Unavailable
 
 @dataclass(frozen=True, slots=True)
 class ModelState:
-    """The fleet-wide state of one provider's model."""
+    """One model's circuit breaker and rate limits, which the whole fleet shares through Redis."""
 
     provider: str
     """The provider with its server and model, as in metrics."""
@@ -43,7 +43,7 @@ class Grade(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """The result of one check."""
+    """The result of one check of `convoy doctor`: its subject, a grade, a description and a remedy."""
 
     what: str
     grade: Grade

@@ -1,8 +1,9 @@
-"""Erases a workspace from a fleet.
+"""Erases a workspace and its jobs from a fleet: `convoy forget`.
 
-Kafka deletes records from the beginning of a partition or with their topic, never out of the middle. So the
-records of a workspace are marked as forgotten, and its states are erased. Its logs are deleted only as a
-whole, if no other workspace is on them.
+Kafka can't delete records from the middle of a partition. So a *mark* is written to the `dead-letters` topic.
+It lists the keys to forget, with the present end offsets, and readers skip the earlier records with those
+keys. The states in Redis are erased. The topics are deleted only as a whole, if no other workspace is on
+them.
 """
 
 import asyncio
@@ -69,7 +70,7 @@ type FindChanges = Callable[[RedisStore, int], Awaitable[Mapping[str, bytes | No
 
 @dataclass(frozen=True)
 class Erasure:
-    """The keys that are erased together."""
+    """The workspaces, jobs and tasks that one `convoy forget` or `convoy prune` erases, by name or id."""
 
     workspaces: frozenset[str]
     jobs: frozenset[str]
@@ -88,15 +89,18 @@ class Erasure:
         }
 
     def in_store(self, name: str) -> Erasure:
-        """Return the keys of one fold, since a workspace may be named after a job that stays."""
+        """Return the part of this erasure for the Redis store `name`: the workspaces, or jobs and tasks.
+
+        They are kept apart because a workspace may have the id of a job that stays as its name.
+        """
         if name in (DETECTOR, WORKSPACES):
             return Erasure(self.workspaces, frozenset(), frozenset())
         return Erasure(frozenset(), self.jobs, self.tasks)
 
     def has_field(self, field: str) -> bool:
-        """Return whether a field of a partition's hash is erased.
+        """Return whether a field of a partition's Redis hash belongs to an erased workspace, job or task.
 
-        A field is KIND:KEY, where the key is a file key or an id, with more behind a separator for some.
+        A field's name is KIND:KEY, where KEY is a file's key or an id. Some have more behind a separator.
         """
         _, colon, rest = field.partition(":")
         key = rest.partition("\x1f")[0]
@@ -111,7 +115,7 @@ class Erasure:
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """The data about a workspace that exists in the logs and elsewhere."""
+    """What a fleet holds of a workspace that is to be forgotten: its jobs, tasks, costs and neighbours."""
 
     workspace: str
     jobs: frozenset[str]
@@ -138,7 +142,7 @@ class Known:
 
 
 async def look(fleet: Fleet, workspace: str) -> Known:
-    """Find what the logs hold of a workspace.
+    """Read the logs, and return the jobs, tasks and costs that belong to a workspace.
 
     Raises:
         BadInput: the logs hold nothing of it.
@@ -243,10 +247,11 @@ def check_still(known: Known) -> None:
 
 
 async def erase_states(fleet: Fleet, known: Known) -> int:
-    """Mark the workspace and its jobs as forgotten, and erase their states. Return the number of fields.
+    """Mark a workspace and its jobs as forgotten, and erase their states in Redis.
 
-    Folds write recent outputs again, and a submission that came after its job was erased would run anew. So
-    a first mark ends those repeats while the states still drop them, and only a second hides the records.
+    Return the number of deleted fields. Two marks are written to `dead-letters`, because consumers write
+    their recent outputs again after a restart, and a repeated submission would start an erased job anew. The
+    first mark ends those repeats while the states still exist. Only the final mark hides the records.
 
     Raises:
         BadInput: the workspace has got another job meanwhile.
@@ -264,14 +269,20 @@ async def erase_states(fleet: Fleet, known: Known) -> int:
 
 
 async def stop_repeats(fleet: Fleet, erasure: Erasure) -> int:
-    """After the first marks, erase the outputs that folds would write again. Return the number of fields."""
+    """Delete from Redis the erased work's recent outputs, which consumers would write to Kafka again.
+
+    Call this after the first, non-final marks are written. Return the number of deleted fields.
+    """
     erased = sum([await _change_all(fleet, name, partial(_recent_outputs_of, erasure)) for name in WRITERS])
     await asyncio.sleep(SETTLE_SECONDS)
     return erased
 
 
 async def erase_fields(fleet: Fleet, erasure: Erasure) -> int:
-    """After the final marks, erase the states, and the fields of expired marks. Return their number."""
+    """Delete from Redis the states of the erased workspaces, jobs and tasks. Return the number of fields.
+
+    Call this after the final marks are written. The fields of marks that have expired are deleted, too.
+    """
     log = reader_of(fleet)
     finders: dict[str, FindChanges] = {name: partial(_erasure_of, erasure, name) for name in STORES}
     # These read the marks after the partition is taken, or they might undo another command's work.
@@ -281,7 +292,7 @@ async def erase_fields(fleet: Fleet, erasure: Erasure) -> int:
 
 
 async def record_group_costs(fleet: Fleet, erased: frozenset[str]) -> Sequence[JobGroup]:
-    """Add the costs of some jobs to the totals of their groups, and return those groups."""
+    """Add the costs of the jobs to be `erased` to their groups' totals, and return those groups."""
     groups = await read_groups(await _jobs_of(fleet), erased)
     for group in groups:
         await record_costs(fleet, group, erased, partial(_jobs_of, fleet))
@@ -450,7 +461,7 @@ def _is_of_role(name: str, start: str) -> bool:
 
 
 async def erase_caches(fleet: Fleet, known: Known) -> int:
-    """Delete the expiring keys about the workspace, and return their number.
+    """Delete the workspace's expiring Redis keys, such as budgets and cached files. Return their number.
 
     A submission's key determines the ids of its job and tasks. So a job with the same key would inherit the
     spent budget, and its agents the old briefings and snapshots.

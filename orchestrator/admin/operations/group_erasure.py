@@ -1,4 +1,7 @@
-"""Keeps a group's record right when its jobs are erased, also while it works. See `schemas.group.fold`."""
+"""Keeps a group's totals correct when `convoy forget` or `prune` erases some of its jobs.
+
+The group may be running meanwhile. `schemas.group.fold` has the rules.
+"""
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence, Set
 from contextlib import suppress
@@ -20,7 +23,7 @@ from codeconvoy.workers.job_projection.stored_jobs import StoredJobs
 
 
 async def read_groups(projection: StoredJobs, job_ids: Set[str]) -> Sequence[JobGroup]:
-    """Return the groups of some jobs. They include those that have left the working set."""
+    """Return the groups to which these jobs belong, with those jobs' tickets even if they are finished."""
     tickets: dict[tuple[str, str], set[str]] = {}
     for member in filter(None, map(member_of, await projection.load(job_ids))):
         tickets.setdefault((member.owner, member.group.name), set()).add(member.ticket)
@@ -57,9 +60,9 @@ async def record_costs(
 
 
 async def empty_groups(fleet: Fleet, projection: StoredJobs, changed: Iterable[JobGroup] = ()) -> None:
-    """Empty each group that has no job left, also those that an interrupted command has missed.
+    """Write `GroupEmptied` for each group that has no job left, also if an earlier command was killed.
 
-    The projection may still lack the records of the groups that were just `changed`.
+    `changed` are the groups whose records were just written, and which the projection may still lack.
     """
     records = await projection.group_records()
     groups = {group for group, record in records.items() if record != keep_budget(record)}

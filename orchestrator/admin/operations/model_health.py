@@ -1,7 +1,8 @@
-"""Findings about models, from the model endpoints of providers and from what the fleet keeps in Redis.
+"""Checks the roles' models for `convoy doctor`, by asking the providers and reading the state in Redis.
 
-There is one for each set of roles that ask the same models: whether key and model are known, what the
-circuit breaker lets through, why the last call failed, the rates, and what requests do without.
+The findings show whether the provider accepts the key and knows the model. For each set of roles with the
+same models, they also show the circuit breaker's state, the cause of the last failure, the rate limits, and
+the request features that the server has rejected.
 """
 
 import asyncio
@@ -40,9 +41,9 @@ from codeconvoy.workers.roles.start_check import check_models
 async def diagnose_models(
     roles: Sequence[Role], credentials: Credentials, connection: Connection | None
 ) -> AsyncIterator[Finding]:
-    """Yield the findings about the models of roles that can run here.
+    """Yield findings about the roles' models: whether their keys work, their breakers and their rates.
 
-    Roles that ask no model are passed over. `connection` is the way to Redis; None if that is unknown.
+    Roles that call no model are skipped. Without a `connection` to Redis, only the keys are checked.
     """
     asking = [role for role in roles if _models(role)]
     if not asking:

@@ -1,4 +1,4 @@
-"""Finds the pools that lack workers, and the open jobs that an earlier map has put elsewhere."""
+"""Checks pools for `convoy doctor`: which lack workers, and which have jobs from an older CONVOY_POOLS."""
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -36,7 +36,11 @@ async def diagnose_pools(settings: Settings, environment: Mapping[str, str], poo
 
 
 def describe_pools(pools: PoolMap, running: Collection[str], jobs: Collection[JobState]) -> Iterator[Finding]:
-    """Yield a finding for each pool. `running` has the queues with a worker, and `jobs` the open jobs."""
+    """Yield a finding for each pool: the roles that it runs, or those for which it lacks a worker.
+
+    `running` names the task queues that have a worker. Each pool that still has open `jobs` although
+    CONVOY_POOLS now sends their repository elsewhere gets a further note.
+    """
     used = _list_used_queues(jobs)
     for pool in pools.names:
         patterns = ", ".join(pattern for name, pattern in pools.rules if name == pool)

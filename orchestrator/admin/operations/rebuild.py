@@ -43,7 +43,7 @@ class Rebuilt:
 
 
 async def rebuild(fleet: Fleet, progress: Progress) -> Sequence[Rebuilt]:
-    """Rebuild all projections.
+    """Fold the logs again, and replace each partition of the projections in Redis that differs.
 
     Raises:
         Unavailable: broker or log can't be read, or a record is of an unknown schema.

@@ -1,4 +1,4 @@
-"""Finds what keeps a Redis from holding the state of a fleet, by writing and reading as the fleet does."""
+"""Checks Redis for `convoy doctor`: its version and memory policy, and a trial write and read."""
 
 import uuid
 from collections.abc import Mapping

@@ -61,8 +61,9 @@ class Grant:
 def rights_by_process(
     topics: Topics, roles: Mapping[str, Role], has_daily_ceiling: bool = False, pools: Collection[str] = ()
 ) -> Mapping[str, tuple[Right, ...]]:
-    """Return the least rights with which each process can work, by the names of `access_by_process` and
-    `operator`.
+    """Return the minimal Kafka ACLs that each process of a fleet needs, by the process's name.
+
+    The entry `operator` is for the person who runs `convoy` commands.
     """
     operations = (Operation.READ, Operation.WRITE, Operation.CREATE)
     return {

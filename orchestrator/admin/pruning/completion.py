@@ -1,6 +1,7 @@
-"""Ends a run of `convoy prune` from its marks alone, so that any process can do that if the command dies.
+"""Finishes a run of `convoy prune` from its marks in Kafka, also after the command has died.
 
-The first final mark decides. With one, all that the run has named is erased. Without one, nothing is.
+A run begins with marks on `dead-letters` that list the workspaces and jobs to erase. If the run also has a
+final mark, all of those are erased from Redis. If it has none, nothing is. A last mark then ends the run.
 """
 
 from collections.abc import Callable, Sequence
@@ -27,7 +28,10 @@ def locked(fleet: Fleet, on_note: Callable[[str], None]) -> AbstractAsyncContext
 
 
 async def complete_interrupted(fleet: Fleet, on_note: Callable[[str], None]) -> None:
-    """Return once no run is under way. Until then, Redis has states that a fold of the logs lacks."""
+    """Wait for a running `convoy prune`, or finish the run of one that was killed.
+
+    During a run, Redis still has states that folding the logs again would not give.
+    """
     log = reader_of(fleet)
     if (await log.marks()).open_runs:
         async with locked(fleet, on_note):
@@ -36,7 +40,10 @@ async def complete_interrupted(fleet: Fleet, on_note: Callable[[str], None]) -> 
 
 
 async def complete_runs(fleet: Fleet, log: LogReader) -> bool:
-    """End all open runs, and return whether there were any. The caller holds the lock."""
+    """Finish each unfinished run of `convoy prune`, and return whether there was any.
+
+    If a run has its final mark, the work that it lists is erased from Redis. The caller holds the prune lock.
+    """
     runs = dict((await log.marks()).open_runs)
     for run, marks in runs.items():
         if decision := next((mark for mark in marks if mark.is_final), None):

@@ -1,4 +1,4 @@
-"""The reasons to keep a job or a group, and the subjects that stay with a job."""
+"""Finds the reasons why `convoy prune` must keep a job or a group, and what is kept with a job."""
 
 from collections.abc import Iterator, Mapping, Sequence, Set
 
@@ -20,7 +20,7 @@ DRAFT_MS = 30 * DAY_MS
 
 
 def finished_at(job: JobState) -> int:
-    """Return the later of a job's end and the last news of its pull request."""
+    """Return when a job was last active: its last update, or the last report on its pull request."""
     return max(job.updated_at, job.pull.report.at if job.pull.report else 0)
 
 
@@ -33,7 +33,7 @@ def hold_of_job(job: JobState) -> PruneHold | None:
 
 
 def pending_goals(inbox: BranchInbox, now: int) -> Iterator[GoalView]:
-    """Yield the goals with work that the user's branch lacks, or that can be continued."""
+    """Yield the goals that `convoy prune` must keep: those not applied yet, or that can be continued."""
     for goal in inbox.history:
         is_pending = goal.status.is_pending
         if _has_expired(goal, now):
@@ -48,7 +48,7 @@ def _has_expired(goal: GoalView, now: int) -> bool:
 
 
 def has_only_landed_work(goal: GoalView, now: int) -> bool:
-    """Return whether a pending goal has no draft or proposal besides the changes in its workspace."""
+    """Return whether all of a pending goal's work has landed, so it has no usable draft or proposal."""
     is_finished_work = goal.status in (GoalStatus.READY, GoalStatus.CONFLICTS) or not goal.status.is_pending
     return is_finished_work or _has_expired(goal, now)
 
@@ -72,7 +72,12 @@ def hold_of_group(group: JobGroup, pulls: Mapping[str, PullRecord]) -> PruneHold
 def needed_members(
     group: JobGroup, pulls: Mapping[str, PullRecord], *, gives_up: bool
 ) -> Sequence[GroupMember]:
-    """Return the jobs that stay as long as their group does. `convoy status` needs one to find it."""
+    """Return the jobs of a group that `convoy prune` must keep for as long as it keeps the group.
+
+    These are the jobs of all targets but finished tickets, and at least one job, by which `convoy status`
+    finds the group. A group with a pilot keeps all its jobs. With `gives_up`, tickets that need a retry or
+    whose result is unmerged count as finished.
+    """
     if group.pilot:  # it counts the targets that have begun
         return group.members
     steps = plan_group(group, pulls)
@@ -98,12 +103,18 @@ def group_subject(owner: str, name: str) -> PruneSubject:
 
 
 def listing_subject(repository: str) -> PruneSubject:
-    """All paths share one subject, since the worktrees of a repository share their listings."""
+    """Return the subject under which `convoy prune` keeps the recent lists of a repository's files.
+
+    All local paths share one subject, since the worktrees of a repository share those lists.
+    """
     return PruneSubject(SubjectKind.LISTING, "" if repository.startswith("/") else repository)
 
 
 def partners_of(job: JobState) -> Iterator[PruneSubject]:
-    """Yield the subjects that go only together with a job, since they share its goals or its budget."""
+    """Yield the workspaces, earlier jobs and group that are pruned together with a job, or not at all.
+
+    They share the job's goals or its budget, so keeping any of them keeps the job, and the other way round.
+    """
     if job.spec is None:
         return
     if job.imported is not None:
@@ -122,7 +133,10 @@ def partners_of(job: JobState) -> Iterator[PruneSubject]:
 
 
 def needs_of(job: JobState) -> Iterator[PruneSubject]:
-    """Yield the further subjects that stay as long as a job does."""
+    """Yield what `convoy prune` must keep while it keeps a job: its tasks' results, attachments and group.
+
+    An open job also needs its workspaces, and the lists of its repository's files.
+    """
     if job.spec is None:
         return
     tasks = [state.task for state in job.tasks.values()]
@@ -140,7 +154,7 @@ def needs_of(job: JobState) -> Iterator[PruneSubject]:
 
 
 def may_choose_workspace(job: JobState) -> bool:
-    """Return whether a job may still enter any workspace of its repository."""
+    """Return whether an open job has yet to choose its workspace, so all of its repository's must stay."""
     if job.ended:
         return False
     if job.membership.is_waiting:

@@ -1,4 +1,4 @@
-"""Reads all topics of a fleet, and notes what each record is about."""
+"""Reads all topics of a fleet for `convoy prune`, and notes each record's job or workspace."""
 
 from collections import defaultdict
 from contextlib import suppress
@@ -39,18 +39,21 @@ COPY_SOURCE = "prune"
 
 
 class _NamesJob(msgspec.Struct):
-    """A command, an answer or an update."""
+    """The job id in the JSON of a submitted command, of an answer to a submission, or of an update."""
 
     job_id: str = ""
 
 
 def is_mark(record: Record) -> bool:
-    """Return whether a record of `dead-letters` is an operator's decision, which must outlive any cut."""
+    """Return whether a record on `dead-letters` notes a forget, a skip or a retry, and is no dead letter.
+
+    Such marks must survive when the start of the partition is deleted.
+    """
     return not {FORGET, SKIP, RETRIED_TO}.isdisjoint(record.headers)
 
 
 class LogScan:
-    """The uses of all records that have been read so far."""
+    """Reads a fleet's topics, and notes for each record the jobs and workspaces that may still need it."""
 
     def __init__(self, fleet: Fleet, log: LogReader, before: int) -> None:
         self._fleet = fleet

@@ -1,9 +1,10 @@
-"""Decides which marks are deleted from `dead-letters`, and which are appended again before the cut.
+"""Decides which marks `convoy prune` drops from `dead-letters`, and which it copies to the topic's end.
 
-A mark has expired if both of these hold:
+A mark lists the keys of forgotten or pruned work, so that readers skip its older records. A mark that is
+still needed is copied before the start of the partition is deleted. A mark has expired if both of these hold:
 
-1. Kafka has no record from before it, nor a dead letter of one. Only earlier cuts count, since the command
-   may be killed between the cuts of two partitions.
+1. Kafka has no record from before it, nor a dead letter of one. Only the deletions of earlier commands count,
+   since this command may be killed between the deletions in two partitions.
 2. It is older than `MARK_MS`, so that no worker still holds a task from before it.
 
 The keys of erased tickets, issues and groups never expire. They are joined, so that they need few records.
@@ -30,9 +31,11 @@ class MarkCut(NamedTuple):
 def plan_marks(
     records: Sequence[Record], offset: int, oldest: Mapping[TopicPartition, int], now: int
 ) -> MarkCut:
-    """Extend the cut of dead letters at `offset` over the expired marks. No run may be open.
+    """Return the offset below which `dead-letters` is deleted, and the marks to copy to its end first.
 
-    `oldest` has the lowest offset of each other partition that a process may still read.
+    The dead letters allow a deletion up to `offset`. That is extended over the expired marks that follow.
+    `oldest` has the lowest offset of each other partition that a process may still read. No run of `convoy
+    prune` may be unfinished.
     """
     marks = {record.offset: mark for record in records if (mark := mark_in(record))}
     expired = {at for at, mark in marks.items() if _has_expired(mark, oldest, now)}

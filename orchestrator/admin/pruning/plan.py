@@ -1,4 +1,7 @@
-"""Decides what is removed, and where each partition is cut.
+"""Decides which work `convoy prune` removes, and up to which offset it deletes each partition.
+
+A *subject* is something that records belong to, such as a job or a workspace. A *hold* is a reason to keep
+one, such as an open pull request.
 
 1. A subject stays if it has a hold, was active too recently, or is needed by one that stays.
 2. A record stays if one of its subjects does, or if it has a hold. Without a known subject, its age decides.
@@ -14,7 +17,7 @@ from codeconvoy.workers.runtime.bus.protocol import TopicPartition
 
 
 class SubjectKind(StrEnum):
-    """A kind of thing that is kept or removed as a whole."""
+    """A kind of thing that `convoy prune` keeps or removes as a whole, such as a job or a workspace."""
 
     WORKSPACE = "workspace"
     JOB = "job"
@@ -27,14 +30,14 @@ class SubjectKind(StrEnum):
 
 
 class PruneSubject(NamedTuple):
-    """A thing that records are about."""
+    """A job, workspace or other thing that Kafka records belong to, and that is pruned as a whole."""
 
     kind: SubjectKind
     name: str
 
 
 class PruneHold(StrEnum):
-    """A reason to keep data."""
+    """A reason why `convoy prune` must keep a job, a group or a record."""
 
     OPEN_JOB = "open_job"
     OPEN_PULL_REQUEST = "open_pull_request"
@@ -48,7 +51,7 @@ class PruneHold(StrEnum):
 
 
 class Holder(NamedTuple):
-    """The first cause for which something stays."""
+    """Why `convoy prune` keeps something: the reason, and the job or other subject that has this reason."""
 
     hold: PruneHold
     subject: PruneSubject | None = None
@@ -56,7 +59,10 @@ class Holder(NamedTuple):
 
 @dataclass(slots=True)
 class SubjectUse:
-    """The facts that decide whether a subject stays."""
+    """What decides whether a job or other subject is pruned: its last activity, any hold, and its needs.
+
+    `needs` are the other subjects that must be kept if this one is.
+    """
 
     active_at: int = 0
     hold: PruneHold | None = None
@@ -64,7 +70,7 @@ class SubjectUse:
 
 
 class RecordUse(NamedTuple):
-    """The facts that decide whether a record stays."""
+    """What decides whether a Kafka record is pruned: the subjects it belongs to, any hold, and its age."""
 
     subjects: tuple[PruneSubject, ...] = ()
     hold: PruneHold | None = None
@@ -73,7 +79,7 @@ class RecordUse(NamedTuple):
 
 @dataclass(slots=True)
 class PartitionUse:
-    """The records of a partition, as far as it has been read."""
+    """The offsets of a partition's records that were read so far, grouped by who may still need them."""
 
     end: int = 0
     offsets: dict[RecordUse, list[int]] = field(default_factory=dict)
@@ -87,7 +93,7 @@ class PartitionUse:
 
 @dataclass(frozen=True, slots=True)
 class Cut:
-    """The deletion of a partition's records below an offset."""
+    """The plan for one partition: delete its records below `offset`. `holder` is why no more are deleted."""
 
     offset: int
     records: int
@@ -112,7 +118,11 @@ def plan_pruning(
     before: int,
     allowed: Set[PruneSubject] | None = None,
 ) -> PrunePlan:
-    """Plan to remove what was finished before a time; only `allowed` subjects, if those are given."""
+    """Return which jobs and workspaces to remove and to keep, and where to cut each partition.
+
+    A subject is removed if it was last active before the time `before`, has no hold, and no kept subject
+    needs it. If `allowed` is given, all other subjects are kept.
+    """
     held = {subject: use.hold for subject, use in subjects.items() if use.hold}
     recent = {
         subject: PruneHold.RECENT

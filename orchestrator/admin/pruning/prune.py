@@ -1,12 +1,14 @@
-"""Carries out a plan, in steps after each of which the command may be killed.
+"""Carries out the plan of `convoy prune`, in steps after each of which the command may be killed.
 
-1. Marks name the subjects, and open the run. Until its end, the orchestrator leaves submissions unread.
-2. As for `convoy forget`, the folds read these marks, and stop repeating the subjects' records.
-3. If all of these are still finished, one final mark decides. Otherwise the run ends, and another begins.
-4. `completion` erases the states, and ends the run.
-5. Marks and the records of groups are appended again, and the partitions are cut. No fold needs the records
-   before a cut any more, so any part of the cuts may be missing.
-   If marks expire, that happens within another run, whose completion erases their fields.
+1. Write marks to `dead-letters` that list the jobs and workspaces to delete. That opens a *run*. Until the
+   run ends, the orchestrator reads no submissions.
+2. As for `convoy forget`, the consumers read these marks, and stop rewriting that work's recent records.
+3. Read the fleet again. If all of that work is still finished, write one final mark, which commits to the
+   deletion. Otherwise end the run, and begin another.
+4. `completion` erases the states in Redis, and ends the run.
+5. Copy the marks and group records that are still needed to the ends of their topics, and have Kafka delete
+   the start of each partition. No consumer needs those records any more, so it is harmless if only some are
+   deleted. If marks expire, this step is another run, whose completion erases their fields in Redis.
 """
 
 import asyncio
@@ -50,7 +52,7 @@ def check_deletable(admin: BrokerAdmin, topics: Sequence[str]) -> None:
 async def prune(
     survey: FleetSurvey, agreed: PrunePlan, admin: BrokerAdmin, on_note: Callable[[str], None]
 ) -> PrunePlan:
-    """Remove what the user has agreed to, unless it has come into use since. Return what was done.
+    """Delete the work in the plan `agreed`, except what has come into use since. Return the plan as done.
 
     Raises:
         Unavailable: a service or a process of the fleet does not answer.

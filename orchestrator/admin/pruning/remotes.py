@@ -1,4 +1,7 @@
-"""Asks git servers what has become of results. A merge or a deletion there leaves no record on the log."""
+"""Fetches git servers for `convoy prune`, to find result branches that were merged or deleted there.
+
+Neither leaves a record in Kafka.
+"""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -19,7 +22,10 @@ from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
 
 class RemoteObserver:
-    """Fetches each URL once. Read the results first: one that is published later would seem deleted."""
+    """Compares pending results with their git servers, and fetches each URL only once.
+
+    Read the results from the log before the fetch: a result that is published after it would seem deleted.
+    """
 
     def __init__(self, cache: Path, on_note: Callable[[str], None]) -> None:
         self._cache = cache
@@ -29,7 +35,7 @@ class RemoteObserver:
         """The workspaces whose remote could not be fetched."""
 
     def refresh(self, inbox: BranchInbox) -> BranchInbox:
-        """Return a result as its remote has it now. Blocks."""
+        """Return the results in `inbox`, updated with the merges and deletions on their server. Blocks."""
         workspaces = {name: self._refresh_ledger(ledger) for name, ledger in inbox.workspaces.items()}
         history = follow_goals(inbox.views, workspaces, inbox.branch)
         return replace(inbox, workspaces=workspaces, history=history)
@@ -52,7 +58,7 @@ class RemoteObserver:
         return observed
 
     def is_kept_by_git(self, ledger: ResultLedger) -> bool:
-        """Return whether a result's branch has all of its pending changes now. Blocks."""
+        """Return whether a result's branch has all of its pending changes, so pruning loses none. Blocks."""
         view = ledger.view
         base = view.base
         has_unpublished = any(change.number > ledger.published for change in ledger.pending)

@@ -1,4 +1,4 @@
-"""A plan, as the operator reads it."""
+"""Turns the plan of `convoy prune` into its report: what is deleted, what is kept, and why."""
 
 from collections import Counter
 from dataclasses import dataclass
@@ -46,7 +46,7 @@ _UNREAD = _Cause("the orchestrator has yet to read them", "Prune again; if they 
 
 @dataclass(frozen=True, slots=True)
 class KeptWorkspace:
-    """A workspace that stays whatever its age."""
+    """A workspace that `convoy prune` keeps for another reason than its age, with that reason."""
 
     workspace: str
     reason: str
@@ -54,7 +54,7 @@ class KeptWorkspace:
 
 @dataclass(frozen=True, slots=True)
 class HeldRecords:
-    """Records that stay only because an earlier one in their partition does."""
+    """Unneeded records of a topic that can't be deleted, because an earlier record must be kept."""
 
     topic: str
     records: int

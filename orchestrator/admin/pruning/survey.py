@@ -1,4 +1,4 @@
-"""Gathers the facts for a plan: from the logs, the projection and git."""
+"""Gathers what `convoy prune` needs for its plan, from Kafka, the projection in Redis and git."""
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence, Set
@@ -38,7 +38,10 @@ _POLL_SECONDS = 0.1
 
 
 class FleetSurvey:
-    """The state of a fleet at its last `update`. Later updates read only what is new, and lift no hold."""
+    """A fleet's jobs, workspaces and records as `convoy prune` last read them, and why to keep each.
+
+    A further `update` reads only the new records, and never removes a reason to keep something.
+    """
 
     def __init__(
         self,
@@ -74,7 +77,10 @@ class FleetSurvey:
         return plan_pruning(self._subjects, self._scan.partitions, self.before, allowed)
 
     async def read_oldest(self) -> dict[TopicPartition, int]:
-        """Return the oldest offset of each log and queue. A dead letter counts as its origin."""
+        """Return the oldest offset that a process may still read in each partition, except `dead-letters`.
+
+        A dead letter counts with the offset of its original record, since it may be retried.
+        """
         topic = self.fleet.topics.dead_letters
         oldest = {at: use.start for at, use in self._scan.partitions.items()}
         for letter in letters_in(await all_letters(self.fleet.bus, topic), self.fleet.codec).values():
@@ -84,7 +90,7 @@ class FleetSurvey:
         return {at: offset for at, offset in oldest.items() if at.topic != topic}
 
     async def update(self) -> None:
-        """Read up to the present.
+        """Read the new records of all topics, and update the jobs and the reasons to keep them.
 
         Raises:
             Unavailable: a log can't be read, or a process of the fleet does not catch up with it.

@@ -1,4 +1,8 @@
-"""The part that running processes take in `convoy prune`, which can't reach their disks and may be killed."""
+"""Background loops with which a fleet's processes help `convoy prune`.
+
+Workers clean their own caches, since the command can't reach their disks. If the command is killed halfway,
+`watch_runs` finishes its run.
+"""
 
 import asyncio
 import logging
@@ -21,7 +25,10 @@ logger = logging.getLogger(__name__)
 
 
 async def request_cleaning(fleet: Fleet, before: int) -> None:
-    """Have all workers remove what they have not used since a time, also those that start later."""
+    """Store in Redis that all workers shall remove the cache entries that are unused since `before`.
+
+    Workers that start later do that, too.
+    """
     earlier = int(await fleet.redis.get(_key(fleet)) or 0)
     await fleet.redis.set(_key(fleet), max(earlier + 1, before))
 
@@ -48,7 +55,7 @@ async def watch_cache(fleet: Fleet, data: Path) -> None:
 
 
 async def watch_runs(fleet: Fleet) -> None:
-    """End the run of a killed command, for which submissions would wait."""
+    """Poll for a `convoy prune` that was killed halfway, and finish its run: submissions wait for that."""
     log = reader_of(fleet)
 
     async def look() -> None:

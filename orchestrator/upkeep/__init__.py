@@ -1,1 +1,1 @@
-"""The upkeep of what outlives a job: pull requests and groups. The git workers run its loops."""
+"""Background loops in the git workers that look after open pull requests and advance groups of jobs."""

@@ -1,1 +1,1 @@
-"""Carries out the decisions of `schemas.group.life`."""
+"""Starts, admits and cancels the jobs of groups, as `schemas.group.life` decides."""

@@ -1,4 +1,4 @@
-"""Advances the groups that may have something to do. It runs in the git workers."""
+"""The git workers' loop that polls for groups with work to do, and starts or admits their next jobs."""
 
 import asyncio
 import logging
@@ -43,13 +43,13 @@ logger = logging.getLogger(__name__)
 
 
 class Admissions(JobLogClient):
-    """One git worker's part in the life of groups."""
+    """A git worker's loop that starts, admits and cancels the jobs of all groups that have work to do."""
 
     def __init__(self, fleet: Fleet) -> None:
         super().__init__(fleet, SOURCE)
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Advance the groups every 2 seconds, or more often while one is busy, until cancelled."""
         while True:
             is_busy = False
             with _surviving_outages(logging.DEBUG):  # the worker's engine reports these
@@ -57,7 +57,7 @@ class Admissions(JobLogClient):
             await asyncio.sleep(BUSY_SECONDS if is_busy else IDLE_SECONDS)
 
     async def update(self) -> bool:
-        """Take the steps that are due. Return whether others may be due at any moment."""
+        """Advance each waiting group once. Return whether one is still busy, and needs another look soon."""
         is_busy = False
         for owner, name in await self._jobs.waiting_groups():
             group = _LoggedGroup(self._fleet, self._jobs, self._producer, self._ends, owner, name)
@@ -68,7 +68,7 @@ class Admissions(JobLogClient):
 
 @dataclass(frozen=True)
 class _LoggedGroup(GroupFleet):
-    """A group on the logs of a fleet."""
+    """Implements `GroupFleet` for one group, with the fleet's `jobs` topic and its projection in Redis."""
 
     fleet: Fleet
     jobs: Jobs

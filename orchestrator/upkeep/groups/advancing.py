@@ -1,10 +1,11 @@
-"""Takes the next step of each target of a group. All IO is behind `GroupFleet`.
+"""Starts, admits or cancels the next job of each target of a group. All IO is behind `GroupFleet`.
 
-A decision is made under a lock, and from an index that has reached the end of the log. So it includes all
-earlier ones, whichever worker has made them. Nothing is remembered: a step that is lost is taken again, and
-a job's id follows from the job before it.
+A decision is made under a lock in Redis, after the projection has reached the end of the `jobs` topic. So it
+takes all earlier decisions into account, whichever worker has made them. The worker keeps no state: a step
+that is lost is taken again, and a job's id is derived from the job before it.
 
-The index lists a group while a job waits, or if it has changed since the fleet last found nothing to do.
+The projection lists a group as waiting while one of its jobs waits, or if the group has changed since a
+worker last found nothing to do.
 """
 
 from collections.abc import Mapping, Sequence
@@ -37,33 +38,36 @@ type AddressedFact = tuple[str, FactPayload]
 
 
 class GroupFleet(Protocol):
-    """The IO for one group."""
+    """The reads and writes that `advance_group` needs for one group: its state, its lock and its jobs."""
 
     async def read(self, *, is_current: bool) -> tuple[JobGroup, Mapping[str, PullRecord]] | None:
-        """Return the group and its pull requests; if `is_current`, with all that is on the log by now."""
+        """Return the group and its pull requests; None if there is no such group.
+
+        With `is_current`, first wait until the projection has reached the end of the `jobs` topic.
+        """
         ...
 
     def locked(self) -> AbstractAsyncContextManager[bool]:
-        """Hold the group's lock. Yield False if another worker has it."""
+        """Try to take the lock that the groups of one owner share. Yield False if another worker has it."""
         ...
 
     async def spec(self, job_id: str) -> JobSpec: ...
 
     async def wanted(self, target: GroupTarget) -> JobSpec:
-        """Return the job that the latest command wants for a target."""
+        """Return the job spec that the user's latest command for the group has given to a target."""
         ...
 
     async def write(self, facts: Sequence[AddressedFact]) -> None:
-        """Write facts, or raise if the lock was lost."""
+        """Append facts to the `jobs` topic. Raise if the lock has expired meanwhile."""
         ...
 
     async def start(self, group: JobGroup, target: GroupTarget, cause: StartCause) -> bool:
-        """Submit a target's next job. Return False if it needs none; raise `BadInput` if it can have none."""
+        """Submit a target's next job. Return False if none is needed; raise `BadInput` if none can start."""
         ...
 
 
 async def advance_group(fleet: GroupFleet) -> bool:
-    """Take the steps that are due. Return whether others may be due at any moment."""
+    """Start, admit or cancel the jobs of a group that are due. Return whether a target is still busy."""
     if (seen := await fleet.read(is_current=False)) is None:
         return False
     steps = plan_group(*seen)

@@ -1,1 +1,1 @@
-"""Looks after open pull requests, by the decisions of `schemas.pull_request.life`, and ends them."""
+"""Polls open pull requests, and updates, fixes or merges them as `schemas.pull_request.life` decides."""

@@ -1,7 +1,8 @@
-"""Finds the pull requests that people have touched, with one request for a whole repository.
+"""Finds the pull requests that people have just touched, with one request for a whole repository.
 
-The polls of a host share a fixed rate, so with fifty open, an approval would wait many minutes for its look.
-This only brings a look forward. If the list fails or misses a change, the polls still find it.
+All pull requests on a host share a fixed rate of polls, so with fifty open, an approval would go unnoticed
+for many minutes. A change in the list only makes a pull request's poll come earlier. If the list fails or
+misses a change, the regular polls still find it.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -15,7 +16,10 @@ _FEW = 2
 
 
 class ChangeLists:
-    """The last list of each repository on a host. The repositories are listed one after the other."""
+    """Remembers the versions of each repository's pull requests on one host, to find those that change.
+
+    The repositories take turns in being listed.
+    """
 
     def __init__(self) -> None:
         self._next_at = 0
@@ -23,7 +27,10 @@ class ChangeLists:
         self._versions: dict[str, Mapping[int, str]] = {}
 
     def take_due(self, records: Iterable[PullRecord], now: int, look_seconds: float) -> Sequence[PullRecord]:
-        """Return the records of the repository that is to be listed now, if any."""
+        """Choose the repository whose pull requests are to be listed now, and return their `records`.
+
+        The result is empty if the last list is too recent, or if no repository has more than two in upkeep.
+        """
         if now < self._next_at:
             return ()
         self._next_at = now + round(1000 * _LOOKS_PER_LIST * look_seconds)
@@ -39,7 +46,10 @@ class ChangeLists:
         return by_repository[due]
 
     def find_changed(self, records: Sequence[PullRecord], versions: Mapping[int, str]) -> list[PullRecord]:
-        """Return those of one repository's records that a new list shows in another version."""
+        """Return the `records` whose version differs from that in the repository's previous list.
+
+        `versions` is the new list, by the number of the pull request. It is kept for the next call.
+        """
         repository = records[0].forge_repository
         before = self._versions.get(repository, versions)
         self._versions[repository] = versions

@@ -1,4 +1,7 @@
-"""Lists a pull request for `convoy pr merge` or `pr close`, and closes it. The forge is always read anew."""
+"""Checks a pull request before `convoy pr merge` or `pr close` asks for confirmation, and closes it.
+
+Its state is always read from the forge, and not from the log.
+"""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -20,7 +23,7 @@ from codeconvoy.workers.forge.protocol import Forge, PullRequest
 
 
 class PullEnd(StrEnum):
-    """What a command has achieved, in the words that it prints."""
+    """How `convoy pr merge` or `pr close` has ended a pull request. The values are printed as they are."""
 
     MERGED = "merged"
     ENQUEUED = "added to the merge queue of the forge"
@@ -29,7 +32,7 @@ class PullEnd(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class NotEnded:
-    """A command has not ended a pull request."""
+    """The reason why `convoy pr merge` or `pr close` could not merge or close a pull request."""
 
     reason: str
     error: BadInput | Unavailable | None = None
@@ -45,7 +48,7 @@ EndOutcome = PullEnd | NotEnded
 
 @dataclass(frozen=True, slots=True)
 class ListedPull:
-    """A pull request, as the user sees it before the question."""
+    """A pull request with any obstacle and remarks, as shown before the user confirms a merge or close."""
 
     record: PullRecord
     pull: PullRequest
@@ -58,7 +61,10 @@ class ListedPull:
 
 @dataclass(frozen=True, slots=True)
 class PullEnding:
-    """Prepares pull requests for the state `wanted`. Each call may raise `BadInput` or `Unavailable`."""
+    """Checks whether pull requests can be merged or closed, whichever is `wanted`, and closes them.
+
+    Each call may raise `BadInput` or `Unavailable`.
+    """
 
     fleet: PolledFleet
     wanted: PullRequestState

@@ -1,4 +1,4 @@
-"""Connects the visits to pull requests with a fleet's logs, with git, and with the forge."""
+"""Implements the IO that polling pull requests needs: the fleet's logs, git, and clients of the forges."""
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
@@ -50,7 +50,10 @@ _CACHED_ANSWERS = 2_000
 
 
 class FleetPullWork(JobLogClient, PolledFleet):
-    """The `PolledFleet` of a git worker. `environment` names forges, and holds their tokens."""
+    """A git worker's IO for pull requests: reads their records, runs git, writes reports, starts jobs.
+
+    `environment` has the variables that name the forges and hold their tokens.
+    """
 
     def __init__(self, fleet: Fleet, environment: Mapping[str, str]) -> None:
         super().__init__(fleet, SOURCE)

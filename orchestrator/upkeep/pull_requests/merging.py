@@ -1,4 +1,7 @@
-"""The last call of a merge. The fleet makes it with its own token, and `convoy pr merge` with the user's."""
+"""Asks the forge to merge a pull request, after a last check that its head and base have not moved.
+
+The fleet does that with its own token, and `convoy pr merge` with the user's.
+"""
 
 from collections.abc import Awaitable, Callable
 
@@ -28,7 +31,7 @@ async def merge_tested(
 ) -> bool:
     """Merge exactly `pull.commit` while its base is at the commit `base`, or add it to the forge's queue.
 
-    `read_tips` is the last look before the merge. It returns None to call that off.
+    `read_tips` is called just before the merge, and returns the tips of both branches, or None to cancel.
 
     Returns:
         False if the head or the base has moved, or it was called off.

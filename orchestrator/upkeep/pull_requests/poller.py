@@ -1,4 +1,7 @@
-"""Runs the polls in one git worker at a time. Only git workers have the forge's token."""
+"""Elects one git worker, by a lease in Redis, to poll the fleet's open pull requests.
+
+Only git workers have the forge's token.
+"""
 
 import asyncio
 import logging
@@ -24,7 +27,7 @@ logger = logging.getLogger(__name__)
 
 
 class PullPoller:
-    """One git worker's part in the polls."""
+    """A git worker's loop that polls all open pull requests while this worker holds the lease in Redis."""
 
     def __init__(
         self, fleet: Fleet, work: PolledFleet, count: Callable[[Sequence[PullRecord]], None]
@@ -36,7 +39,7 @@ class PullPoller:
         self._hosts: dict[str, HostPolls] = {}
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Try to take the lease whenever there are open pull requests, and poll them, until cancelled."""
         key = lease_key(self._fleet)
         while True:
             try:

@@ -54,7 +54,7 @@ logger = logging.getLogger(__name__)
 
 
 class PolledFleet(PullWork, Protocol):
-    """The records of a fleet's pull requests, and their forges."""
+    """The IO that polling needs: list the open pull requests, open their forges, and write reports."""
 
     async def open_records(self) -> Sequence[PullRecord]: ...
 
@@ -87,7 +87,7 @@ class _LastPoll:
 
     @property
     def requests(self) -> int:
-        """The number of requests that it has made to the forge's API."""
+        """The estimated number of requests that this poll has made to the forge's API."""
         if not self.glances:
             return REQUESTS_PER_LOOK
         return 2 if self.base else 1

@@ -8,7 +8,7 @@ _WINDOW_MS = 60_000
 
 
 class RequestWindow:
-    """The recent requests of the polls to one host."""
+    """Counts the polls' requests to one forge in the last minute, to keep them within its `limit`."""
 
     def __init__(self) -> None:
         self.limit = math.inf

@@ -1,7 +1,8 @@
-"""One visit to a pull request: observe it, do what `life` decides, and return the report.
+"""Polls one pull request: reads it from the forge, takes the steps that are due, and returns a report.
 
-Nothing is remembered between visits but the record. A reply has a marker, and a job an id that follows from
-the work it continues, so a visit that is interrupted is simply repeated.
+`schemas.pull_request.life` decides the steps, such as a reply, a job that fixes CI, or the merge. Only the
+pull request's record is kept between two such *visits*. Each reply has a hidden marker, and each job's id is
+derived from the work that it continues, so an interrupted visit is simply repeated.
 """
 
 import dataclasses
@@ -77,7 +78,10 @@ _NOTICE_CHARS = 1_000
 
 
 class PullWork(Protocol):
-    """What a visit needs of git and of the fleet. Each call may raise `BadInput` or `Unavailable`."""
+    """The calls to git and to the fleet's logs that polling one pull request needs.
+
+    Each call may raise `BadInput` or `Unavailable`.
+    """
 
     @property
     def allows_merge(self) -> bool:
@@ -85,32 +89,42 @@ class PullWork(Protocol):
         ...
 
     async def current(self, workspace: str) -> PullRecord | None:
-        """Return a record with all that is on the log, whichever worker has written it."""
+        """Return the record of a workspace's pull request, once the projection has caught up with the log."""
         ...
 
     async def tips(self, record: PullRecord, look: tuple[Forge, PullRequest] | None = None) -> ServerTips:
-        """Ask the git server. In a `look`, ask the forge's API instead, unless commits have to be fetched."""
+        """Return the tips of a pull request's branch and of its base, from the git server.
+
+        If `look` gives a forge and the pull request, its API is asked instead, unless commits must be
+        fetched.
+        """
 
     async def can_merge(self, record: PullRecord, base: str, heads: Sequence[str]) -> bool:
-        """Return whether git merges these heads into a commit without a conflict."""
+        """Return whether git can merge `heads`, one after the other, into `base` without a conflict."""
         ...
 
     async def diff_since(self, record: PullRecord, earlier: str, head: str, base: str) -> str | None:
-        """Return the edits between two heads, without those of the base; None if they are unknown."""
+        """Return the diff from a pull request's `earlier` head to `head`, without what came from the base.
+
+        Return None if git can't separate the two.
+        """
         ...
 
     async def meetings_since(self, record: PullRecord, earlier: str, head: str, base: str) -> str:
-        """Name the functions that an earlier head shares with the base, as far as `head` has merged it."""
+        """Name the functions that both the `earlier` head and the base branch have changed; else empty.
+
+        Only those commits of the base count that `head` has merged.
+        """
         ...
 
     async def find_ci_evidence(self, forge: Forge, record: PullRecord, base: str) -> CiEvidence: ...
 
     async def read_issue_hold(self, forge: Forge, record: PullRecord) -> str:
-        """Return why its issue forbids the merge; empty if it does not, or there is no such issue."""
+        """Return why the labelled issue behind a pull request forbids its merge now; else an empty string."""
         ...
 
     async def outcomes_of(self, fix: PullJob) -> Mapping[str, FixOutcome]:
-        """Return what each agent has made of a job's feedback, by the task id to which that was sent."""
+        """Return how the agents of the job `fix` have handled the pull request's feedback, by task id."""
         ...
 
     async def start_fix(self, record: PullRecord, items: Sequence[Feedback], usd: float) -> None: ...
@@ -118,16 +132,22 @@ class PullWork(Protocol):
     async def start_update(self, record: PullRecord, cause: tuple[str, ...], usd: float) -> None: ...
 
     async def stop(self, record: PullRecord) -> None:
-        """End the upkeep, and cancel the open jobs. A ticket is dropped."""
+        """Stop looking after a pull request, and cancel its open jobs. If it is a ticket's, drop that."""
         ...
 
     async def ask_retest(self, record: PullRecord, retest: Retest, priority: int) -> Retest:
-        """Record a retest, and return it. It has its outcome already if nothing needs to run."""
+        """Write a request for a local check of the pull request merged with its base, and return it.
+
+        The returned retest has its outcome already if nothing needs to run.
+        """
         ...
 
 
 class PullVisit:
-    """One visit. After an error, `memory` holds what it has done until then."""
+    """One poll of one pull request: reads it from the forge, and replies, starts jobs or merges as due.
+
+    After an error, `memory` holds what the visit has done until then.
+    """
 
     def __init__(self, record: PullRecord, work: PullWork, now: Callable[[], int], redact: Redact) -> None:
         self._record = record
@@ -143,7 +163,9 @@ class PullVisit:
         self.retest = record.retest
 
     async def run(self, forge: Forge, pull: PullRequest, records: Sequence[PullRecord] = ()) -> PullReport:
-        """Return the report, without its number and time. `records` are those of all open pull requests.
+        """Read the pull request's state, take all steps that are due, and return a report.
+
+        The caller sets the report's number and time. `records` are those of all open pull requests.
 
         Raises:
             BadInput: the forge or git refuses.

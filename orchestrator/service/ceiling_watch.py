@@ -1,7 +1,8 @@
-"""Publishes the orchestrator's ceilings, exports their use, and pauses the jobs that wait for one.
+"""Enforces the operator's cost ceilings from the orchestrator's side, and exports their use as metrics.
 
-A worker reports a pause only for a task that it has tried. A task behind that one, or one that finds no free
-slot, would run into its deadline.
+The ceilings are published for the workers, and jobs whose daily ceiling is used up are paused. A worker
+reports a pause only for a task that it has tried. Without this module, a task behind that one, or one that
+finds no free slot, would run into its deadline.
 """
 
 import asyncio
@@ -55,7 +56,7 @@ def used_ratios(costs: DayCosts, ceilings: Ceilings) -> dict[tuple[str, str], fl
 
 
 class CeilingMetrics(Collector):
-    """The use of the daily ceilings. All orchestrators export the same values."""
+    """The Prometheus gauge of how much of each daily cost ceiling is spent, equal in all orchestrators."""
 
     def __init__(self, registry: CollectorRegistry) -> None:
         self.ratios: Mapping[tuple[str, str], float] = {}
@@ -74,7 +75,7 @@ class CeilingMetrics(Collector):
 
 
 class CeilingWatch:
-    """The orchestrator's part in the ceilings."""
+    """The orchestrator's loop that publishes its cost ceilings, and pauses jobs that reach one."""
 
     def __init__(
         self, fleet: Fleet, source: FleetCeilings, jobs: JobMetrics, metrics: CeilingMetrics
@@ -100,7 +101,7 @@ class CeilingWatch:
         }
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Publish the ceilings, pause jobs and update the gauge at intervals, until cancelled."""
         while True:
             try:
                 await self.update()

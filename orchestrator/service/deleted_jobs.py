@@ -1,7 +1,9 @@
-"""Refuses a retry or a follow-up whose earlier jobs were deleted after the client had read them.
+"""Refuses a retry or a follow-up if `convoy prune` or `forget` has meanwhile deleted its earlier jobs.
 
-It would lack their work, and its ceiling their costs. A mark alone does not show this: a key that is used
-again gives the same job id, and `convoy forget` hands a job's costs on to the later jobs of its account.
+The new job would lack their work, and their costs would not count against its ceiling. A job and its retries
+share an *account*, named by the first job's id. A mark that lists this id as forgotten is not proof enough: a
+submission key that is used again gives the same job id, and `convoy forget` hands a job's costs on to the
+account's later jobs. So the projection is asked whether the account has any job left.
 """
 
 from collections.abc import Iterable
@@ -24,7 +26,7 @@ class _Continuation(msgspec.Struct):
 
 
 class DeletedJobs:
-    """The accounts that submissions have named, and that have no job left."""
+    """Finds the submitted retries and follow-ups whose earlier jobs have all been pruned or forgotten."""
 
     def __init__(self, jobs: StoredJobs, jobs_topic: str) -> None:
         self._jobs = jobs
@@ -32,7 +34,7 @@ class DeletedJobs:
         self._is_deleted: dict[str, bool] = {}
 
     async def read(self, submissions: Iterable[Record], marked: MarkedKeys) -> None:
-        """Read what `check` needs for these submissions."""
+        """Look up whether the earlier jobs that these submissions continue still exist, for `check`."""
         for account in {_account_of(_retry_in(record)) for record in submissions}:
             if marked.has(self._jobs_topic, account):
                 sharing = await self._jobs.on_account(account)

@@ -1,7 +1,8 @@
-"""Lets Prometheus notice a missing `convoy tickets`.
+"""Lets Prometheus notice that a `convoy tickets` process, an *intake*, has stopped running.
 
-A dead process serves nothing, and service discovery forgets it. So each intake with metrics signs in to
-Redis, and the orchestrators export that list. An alert compares it with the intakes that are scraped.
+A dead process serves no metrics, and service discovery forgets it. So each intake with metrics adds its group
+to a set in Redis, and the orchestrators export that set. An alert compares it with the intakes that are
+scraped.
 """
 
 import asyncio
@@ -23,19 +24,25 @@ logger = logging.getLogger(__name__)
 
 
 async def expect_intake(fleet: Fleet, owner: str, group: str) -> None:
-    """Store that a group's intake should be running. Each poll repeats this, since Redis may be lost."""
+    """Note in Redis that `convoy tickets` should be running for a group.
+
+    Each poll repeats this, since Redis may lose its data.
+    """
     await fleet.redis.zadd(_make_key(fleet), {f"{owner}/{group}": fleet.now()})
 
 
 class ExpectedIntakes(Collector):
-    """Reads the list in the background, so that a scrape never waits for Redis."""
+    """Exports a gauge for each group whose `convoy tickets` should be running, as listed in Redis.
+
+    The list is read in the background, so that a scrape never waits for Redis.
+    """
 
     def __init__(self, registry: CollectorRegistry) -> None:
         self._names: Sequence[str] = ()
         registry.register(self)
 
     async def watch(self, fleet: Fleet) -> None:
-        """Read the list at intervals, until cancelled."""
+        """Read from Redis, every 15 seconds, which groups should have an intake, until cancelled."""
         while True:
             try:
                 await self.refresh(fleet)

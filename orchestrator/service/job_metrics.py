@@ -161,7 +161,10 @@ class JobMetrics(Collector, Observer[JobState]):
         self._open.pop(partition, None)
 
     def waiting_jobs(self, roles: Collection[str], at: int) -> Mapping[str, list[str]]:
-        """Return the jobs that have a task for one of these roles and no pause at this time, by owner."""
+        """Return, by owner, the ids of the jobs that wait for a worker of these roles, and are not paused.
+
+        A job whose pause ends before the time `at` counts as not paused.
+        """
         waiting: dict[str, list[str]] = {}
         for known in self._open.values():
             for job_id, job in known.items():

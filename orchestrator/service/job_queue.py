@@ -1,8 +1,8 @@
 """Starts each owner's queued jobs, the oldest first, as that owner's open jobs end.
 
-The queue is no store of its own: a queued job is on `jobs`, and waits there for a `JobAdmitted`. That fact is
-decided under the owner's lock, from an index that has reached the end of the log. Nothing is remembered, so
-an admission that is lost is made again.
+The queue has no store of its own: a queued job is on the `jobs` topic, and waits there for a `JobAdmitted`.
+That fact is written under the owner's lock, after the projection has reached the end of the topic. The
+process keeps no state, so an admission that is lost is made again.
 """
 
 import asyncio
@@ -28,13 +28,19 @@ logger = logging.getLogger(__name__)
 
 
 def admission_lock(fleet: Fleet, owner: str) -> Lock:
-    """Return the lock for starting an owner's waiting jobs. Its queue and its groups share one limit."""
+    """Return the Redis lock that must be held to start any of an owner's waiting jobs.
+
+    The owner's queue and groups share the lock, since their jobs count against one limit of open jobs.
+    """
     key = f"{{{fleet.redis_prefix}:admission}}:{owner}"
     return fleet.redis.lock(key, timeout=LOCK_SECONDS, thread_local=False)
 
 
 class QueueMetrics:
-    """Every orchestrator reports the whole fleet's figure, so take their maximum."""
+    """The Prometheus gauge `convoy_queued_jobs`: the jobs that wait behind their owner's open jobs.
+
+    Every orchestrator reports the figure of the whole fleet, so take their maximum, and not their sum.
+    """
 
     def __init__(self, registry: CollectorRegistry) -> None:
         text = "Jobs of the whole fleet that are queued behind their owner's open jobs"
@@ -42,7 +48,7 @@ class QueueMetrics:
 
 
 class JobQueue(JobLogClient):
-    """One orchestrator's part in starting queued jobs."""
+    """The orchestrator's loop that starts queued jobs once their owner is below CONVOY_MAX_OPEN_JOBS."""
 
     def __init__(self, fleet: Fleet, metrics: QueueMetrics) -> None:
         super().__init__(fleet, SOURCE)
@@ -50,7 +56,7 @@ class JobQueue(JobLogClient):
         self._metrics = metrics
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Start queued jobs at intervals, until cancelled."""
         has_jobs = False
         while True:
             await asyncio.sleep(POLL_SECONDS if has_jobs or self._bounds.queued_jobs else UNUSED_POLL_SECONDS)

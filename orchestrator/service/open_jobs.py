@@ -41,7 +41,7 @@ class _OwnerJobs(NamedTuple):
 
 
 class OpenJobs:
-    """The counts of one consumer of `submissions`."""
+    """Counts each owner's open and queued jobs, to decide whether a new one starts, waits or is refused."""
 
     def __init__(self, bounds: JobBounds, jobs: Jobs, ends: Callable[[], Awaitable[Sequence[int]]]) -> None:
         """`ends` reads the end offsets of `jobs`."""
@@ -54,7 +54,9 @@ class OpenJobs:
         self._is_used = False
 
     async def read(self, facts: Sequence[JobFact]) -> None:
-        """Read what `place` needs for these facts. All partitions of a batch are read before it is counted.
+        """Load the open and queued jobs of each owner for whom one of these facts would start a job.
+
+        Call this for all partitions of a batch of submissions, before the first call of `place`.
 
         Raises:
             Unavailable: the broker can't be reached, or the projection is too far behind.
@@ -75,7 +77,7 @@ class OpenJobs:
         self._new.update(await self._without_existing(started))
 
     def place(self, fact: JobFact) -> int:
-        """Return the `queued_at` of the job that a fact starts; 0 if it need not wait, or there is none.
+        """Decide whether the job that a fact starts must queue. Return its `queued_at` if so, and else 0.
 
         Raises:
             BadInput: its owner has room for it neither among the open jobs nor in the queue.

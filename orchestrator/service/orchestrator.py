@@ -1,6 +1,7 @@
-"""The orchestrator: drives every job from its submission to its end. Reads `jobs`.
+"""The orchestrator: reads the `jobs` topic, and drives every job from its submission to its end.
 
-The job's fold decides; this carries out its commands.
+The pure fold in `schemas.job` decides what happens next. This module turns its commands into Kafka records:
+tasks, proposals, further facts, and answers to submitters.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

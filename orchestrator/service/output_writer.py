@@ -1,4 +1,4 @@
-"""Writes the orchestrator's outputs, and does the IO for them that its fold must not do."""
+"""Writes the records that the orchestrator's fold returns to Kafka, with the IO that a fold must not do."""
 
 import logging
 from collections.abc import Sequence
@@ -18,7 +18,11 @@ logger = logging.getLogger(__name__)
 
 
 class OutputWriter:
-    """Creates missing topics, adds warnings to answers, and keeps a refused update from stopping all jobs."""
+    """Writes the orchestrator's records to Kafka, and first creates the task topics that are missing.
+
+    It adds warnings about missing workers to the answers to submissions. If the broker forbids writing
+    updates for submitters, it drops those, so that the jobs go on.
+    """
 
     def __init__(self, fleet: Fleet) -> None:
         self._fleet = fleet

@@ -28,7 +28,7 @@ class _Totals:
 
 
 class OwnerMetrics:
-    """The totals of each owner since the process started."""
+    """Prometheus counters of each owner's ended jobs and cost since this process started."""
 
     def __init__(self) -> None:
         self._named: dict[str, _Totals] = {}

@@ -11,7 +11,7 @@ from codeconvoy.schemas.pull_request.record import PullRecord
 
 
 class PullMetrics:
-    """One process's count of pull requests."""
+    """The Prometheus gauges of the open pull requests that this process polls, such as their stages."""
 
     def __init__(self, registry: CollectorRegistry, now: Callable[[], int]) -> None:
         self._now = now

@@ -1,8 +1,11 @@
-"""Spreads the tasks without a path evenly over the partitions of their queue.
+"""Spreads the tasks without a file's path, such as goals, evenly over the partitions of their topic.
 
-A hash would give one worker twice the agents of another. So the job's fold numbers these tasks for each
-role, and this *ordinal* decides the partition. A task keeps its ordinal, so all its deliveries share one
-lane. Consecutive jobs continue each other's ordinals, which a header of a job's first record carries.
+Hashing their keys could give one worker twice as many agents as another. So a job numbers these tasks for
+each role, and this number, the *ordinal*, decides the partition. A task keeps its ordinal, so all its rounds
+go to one partition.
+
+If one job gets the ordinals 0 to 2 for a role, the next job starts at 3. A header of a job's first record
+holds its first ordinal for each role.
 """
 
 from collections import Counter
@@ -27,16 +30,20 @@ _GOLDEN_SECTION = 0.382
 
 
 class OrdinalCounter:
-    """Counts the ordinals that this process has given to jobs.
+    """Hands out consecutive numbers, the ordinals, by which jobs' tasks are spread over partitions.
 
-    The count is not stored. A repeated submission gets other ordinals, but only a job's first record counts.
+    The count is only in this process's memory. A repeated submission gets other ordinals, but only a job's
+    first record counts.
     """
 
     def __init__(self) -> None:
         self._next: dict[str, int] = {}
 
     def header_for(self, job_id: str, spec: JobSpec, partitions: int, pool: str = "") -> Mapping[str, bytes]:
-        """Reserve ordinals for the tasks that a job lists, and return the header with the first ones."""
+        """Reserve a number for each of a job's tasks without a path, by which it gets its partition.
+
+        Return the Kafka header that holds the first of these ordinals for each role.
+        """
         first = {}
         for role, count in Counter(task.role for task in listed_tasks(spec) if not task.path).items():
             queue = queue_name(role, pool)
@@ -47,7 +54,7 @@ class OrdinalCounter:
 
 
 def read_ordinals(headers: Mapping[str, bytes]) -> Mapping[str, int] | None:
-    """Return the first ordinals that a record carries; None if its header is missing or damaged."""
+    """Return a job's first task number for each role, from a header; None if missing or damaged."""
     try:
         ordinals = decoding.from_json(headers.get(ORDINALS_HEADER, b""), type=dict[str, int])
     except msgspec.DecodeError, UnicodeDecodeError:
@@ -56,9 +63,9 @@ def read_ordinals(headers: Mapping[str, bytes]) -> Mapping[str, int] | None:
 
 
 def partition_for(job: JobState, task: Task, partitions: int) -> int | None:
-    """Return the partition of a task's ordinal; None if its key decides.
+    """Return the partition for a task, from its number within its role; None if its key is to be hashed.
 
-    The key of a merge decides, because the detector dispatches merges, too, and knows no ordinals.
+    A merge always uses its key, because the detector dispatches merges, too, and does not know these numbers.
     """
     state = job.tasks.get(task.task_id)
     if state is None or state.turn == NO_ORDINAL or kind_of(task.work).continues_round:

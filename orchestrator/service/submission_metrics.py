@@ -1,4 +1,7 @@
-"""The Prometheus metric of submissions. It counts answers, since two different folds can refuse."""
+"""The Prometheus counter of accepted and refused submissions.
+
+It counts the answers, since both the consumer of `submissions` and the job's fold can refuse one.
+"""
 
 from collections.abc import Sequence
 
@@ -11,7 +14,10 @@ from codeconvoy.workers.runtime.bus.protocol import Outgoing
 
 
 class SubmissionMetrics:
-    """Counts the answers that this process writes, so a sum over all processes is right."""
+    """Counts submissions as accepted or refused, from the answers that this process writes.
+
+    Each answer is written by one process, so the sum over all processes is right.
+    """
 
     def __init__(self, registry: CollectorRegistry, topics: Topics) -> None:
         self._topic = topics.submission_answers

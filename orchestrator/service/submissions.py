@@ -66,7 +66,11 @@ def read_job(value: bytes, roles: Mapping[str, Role]) -> JobSpec:
 def submitted_job(
     job_id: str, spec: JobSpec, submission: Submission, now: int, pool: str = "", free: tuple[str, ...] = ()
 ) -> JobFact:
-    """Return a job's first fact. Its flags switch on rules that the logs of older jobs are folded without."""
+    """Return the `JobSubmitted` fact with which a job begins on the `jobs` topic.
+
+    Its flags switch on all present rules of the fold. The records of older jobs lack some flags, and so are
+    still folded by the rules of their time.
+    """
     submitted = JobSubmitted(
         spec=spec,
         submission=submission,
@@ -115,9 +119,10 @@ def _fact(job_id: str, payload: JobSubmitted | CommandSubmitted, now: int) -> Jo
 
 
 class Submissions(FoldConsumer[int]):
-    """The consumer of `submissions`, as a `FoldConsumer`.
+    """Consumes `submissions`: passes valid jobs and commands on to `jobs`, and refuses the invalid ones.
 
-    Its states count the submissions under a key. Nothing depends on them, and none is stored.
+    It is a `FoldConsumer`, whose state counts the submissions under a key. That count is never used or
+    stored.
     """
 
     name = SUBMISSIONS

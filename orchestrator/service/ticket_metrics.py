@@ -18,7 +18,10 @@ _REMEMBERED_PULLS = 10_000
 
 
 class TicketMetrics:
-    """The gauges follow from the log, so they survive a restart. They have no value before the first poll."""
+    """The Prometheus metrics of one group's tickets: their states, waits and cost, and the polls.
+
+    The gauges are computed from the log, so they survive a restart. They have no value before the first poll.
+    """
 
     def __init__(self, registry: CollectorRegistry, group: str, started_at: int) -> None:
         self._group = group
@@ -66,7 +69,10 @@ class TicketMetrics:
         self._budget.labels(self._group).set(budget_usd or math.nan)
 
     def count_tickets(self, records: Iterable[TicketRecord], earlier: Mapping[str, int]) -> None:
-        """Set the gauges. `earlier` has the tickets that have left the working set, by state."""
+        """Set the gauges of tickets by state, and of the share that was merged.
+
+        `earlier` counts, by state, the finished tickets that are no longer among `records`.
+        """
         counts = Counter(map(phase_of, records))
         for state, number in earlier.items():
             counts[phase_of_state(state)] += number
@@ -76,7 +82,11 @@ class TicketMetrics:
             self._merged.labels(self._group).set(counts[TicketPhase.MERGED] / decided)
 
     def time_pulls(self, records: Iterable[TicketRecord], pulls: Mapping[str, PullRecord]) -> None:
-        """Observe each new pull request once. An earlier process may have observed those before the start."""
+        """Add the time from a ticket's submission to its pull request to the histogram, once for each.
+
+        Pull requests from before this process started are skipped, since an earlier one may have counted
+        them.
+        """
         for record in records:
             pull = record.target.present_pull
             if pull is None or pull.url not in pulls or self._timed.get(pull.url):

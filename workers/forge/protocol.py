@@ -215,7 +215,10 @@ NO_LOG = CheckOutput(why_missing="the forge has none")
 
 
 class Forge(Protocol):
-    """One repository on a forge. Each call may raise `BadInput` if it is refused, or `Unavailable`."""
+    """The API client for one repository on GitHub, GitLab or Gitea: its pull requests, issues and CI.
+
+    Each call may raise `BadInput` if it is refused, or `Unavailable`.
+    """
 
     url: str
     """The repository's page."""
@@ -382,7 +385,10 @@ class Forge(Protocol):
         ...
 
     async def hunk_of(self, comment: ForgeComment) -> str:
-        """Return the part of the diff that ends with the line of a comment that `comments` has listed."""
+        """Return the lines of the diff that end with the line of a review comment; empty if it has none.
+
+        The comment must come from `comments`.
+        """
         ...
 
     async def checks(self, pull: PullRequest, skipped: list[str]) -> Sequence[ForgeCheck]:

@@ -26,7 +26,7 @@ class Link:
 
     @property
     def name(self) -> str:
-        """The address, and the link's text if that adds something. Gitea's addresses lack a file's name."""
+        """The link's URL, followed by its text unless the URL has that. Gitea's URLs lack the file's name."""
         return self.url if self.text in self.url else f"{self.url} ({self.text})"
 
 
@@ -94,7 +94,10 @@ def gitea_upload(link: str, host_url: str) -> str:
 
 
 def gitlab_upload(link: str, host_url: str, project: str) -> str:
-    """Return the path of an upload below its project in the API. The link needs a browser's session."""
+    """Return the API path, below the project, of the upload that a GitLab link names; else empty.
+
+    The link itself would need a browser's session.
+    """
     pattern = rf"/?(?:-/project/\d+/|{re.escape(project)}/(?:-/)?)?(uploads/[0-9a-f]{{32}}/{_FILE})"
     if upload := re.fullmatch(pattern, link.removeprefix(f"{host_url}/")):
         return upload[1]

@@ -177,7 +177,7 @@ def _borrowing(source: Path, parent: Path) -> Iterator[Path]:
 
 
 def cut_history(repository: Path, commits: list[str]) -> None:
-    """Make a bare repository shallow at these commits, too."""
+    """Add these commits to a bare repository's `shallow` file, so that git's history ends at them."""
     if commits:
         ends = sorted({*shallow_commits(repository), *commits})
         (repository / "shallow").write_text("".join(f"{commit}\n" for commit in ends))

@@ -10,7 +10,7 @@ from codeconvoy.workers.runtime.projection.protocol import Change
 
 
 class Landings:
-    """When each task first landed, and which snapshot it had worked on."""
+    """Remembers when each task first landed, and on which snapshot it worked, to audit tasks' `needs`."""
 
     def __init__(self) -> None:
         self._landed: dict[str, tuple[int, int]] = {}

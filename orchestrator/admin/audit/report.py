@@ -10,7 +10,7 @@ MAX_KEPT = 1_000
 
 
 class Check(StrEnum):
-    """A comparison that an audit makes."""
+    """A kind of check that `convoy audit` makes. Each difference is counted under one of these."""
 
     LOST = "lost"
     """Every change has its events, its content and its commit; every round has its answer."""
@@ -42,7 +42,7 @@ class Difference:
 
 @dataclass(slots=True)
 class Report:
-    """The counts and findings of an audit so far."""
+    """The counts of what `convoy audit` has read so far, and the differences that it has found."""
 
     workspaces: int = 0
     changes: int = 0

@@ -90,7 +90,9 @@ def letters_in(records: Sequence[Record], codec: Codec) -> Mapping[str, Letter]:
 
 
 async def retry(fleet: Fleet, chosen: Sequence[Letter]) -> None:
-    """Write dead letters back to their original partitions, and mark them as retried, in one write.
+    """Write dead letters back to their original partitions, and mark them as retried.
+
+    Nothing is written if one of them was retried before.
 
     Raises:
         BadInput: one was put back already.
@@ -113,7 +115,7 @@ async def retry(fleet: Fleet, chosen: Sequence[Letter]) -> None:
 
 
 async def skip(fleet: Fleet, topic: str, partition: int, offset: int) -> None:
-    """Let every process pass over a record that this version can't read.
+    """Write a mark to `dead-letters` that makes every process skip a record which it can't decode.
 
     Raises:
         BadInput: there is no such record, or it can be read.

@@ -240,7 +240,7 @@ async def _costs_to_hand_on(
 
 
 def check_still(known: Known) -> None:
-    """Raise `BadInput` if a job of the workspace runs."""
+    """Raise `BadInput` if a job is still running in the workspace that is to be forgotten."""
     if known.running:
         remedy = "Wait for its end, or `convoy cancel` it"
         raise BadInput("WORKSPACE", f"job {known.running[0]} runs in {known.workspace!r}", remedy)

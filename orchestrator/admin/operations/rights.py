@@ -51,7 +51,7 @@ class Right:
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """The rights of one process."""
+    """The Kafka ACLs that one process needs, and the principal that gets them."""
 
     process: str
     principal: str

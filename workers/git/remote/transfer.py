@@ -44,7 +44,7 @@ _RULE = re.compile(r"\bGH0(?:06|13):")
 
 @dataclass(frozen=True, slots=True)
 class GitServer:
-    """A repository on a server, with the token for it."""
+    """Runs `git ls-remote`, `fetch` and `push` against one repository on a server, with its token."""
 
     url: str = field(repr=False)
     transport: Transport = field(default_factory=Transport)

@@ -34,7 +34,7 @@ class _Commit(NamedTuple):
 def recommit(
     repo: pygit2.Repository, scratch: Path, objects: Path, parent: str, tip: str, identity: Identity
 ) -> str:
-    """Write the commits after `parent` up to `tip` again under an identity. Returns the new tip.
+    """Rewrite the commits after `parent` up to `tip` with the user's name and signature. Return the tip.
 
     git runs in the empty repository `scratch`.
 

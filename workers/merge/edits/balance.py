@@ -30,7 +30,7 @@ class Pair(NamedTuple):
 
 
 class Balance:
-    """The net effect of some edits: positive counts for what they add, and negative for what they remove."""
+    """Counts the lines that some edits add and remove in total: positive if added, negative if removed."""
 
     def __init__(self, changes: Iterable[TextChange]) -> None:
         self.lines = Counter[bytes]()

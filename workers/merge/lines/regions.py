@@ -81,7 +81,7 @@ def is_binary_to_git(content: bytes) -> bool:
 
 
 def lines(content: bytes) -> list[bytes]:
-    """Return the lines of the content, each with its b"\\n" (the last one maybe without)."""
+    """Split bytes into lines that keep their newline. The last line may have none."""
     return re.findall(rb"[^\n]*\n|[^\n]+", content)
 
 

@@ -38,7 +38,7 @@ class Matching(NamedTuple):
 
 
 def match(base: Sequence[Item], side: Sequence[Item]) -> Matching:
-    """Return how a side differs from the base.
+    """Pair the children of a syntax node in the base with those on one side, and list the replaced runs.
 
     Raises:
         Unmergeable: the side has changed too many items.

@@ -73,7 +73,7 @@ def prose_rules(texts: Sequence[bytes]) -> set[MergeRule]:
 
 
 def merge_docstring(texts: Sequence[bytes], line_break: bytes) -> bytes:
-    """Merge the text between triple quotes, like `merge_prose`."""
+    """Merge three versions of a triple-quoted string sentence by sentence, keeping the quotes."""
     matches = [quoted for text in texts if (quoted := _QUOTED.fullmatch(text))]
     opening = pick(*(quoted[1] for quoted in matches)) if len(matches) == len(texts) else None
     if opening is None:
@@ -82,7 +82,7 @@ def merge_docstring(texts: Sequence[bytes], line_break: bytes) -> bytes:
 
 
 def merge_changelog(texts: Sequence[bytes], line_break: bytes) -> bytes:
-    """Merge like `merge_prose`, but only if each new entry stays in the release that its author chose."""
+    """Merge a changelog sentence by sentence, unless a new entry would end up in another release."""
     versions = [_split(text, line_break) for text in texts]
     for text, version in zip(texts, versions, strict=True):
         _rank_plain_headings(text, version.items)

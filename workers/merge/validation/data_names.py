@@ -16,7 +16,7 @@ _MERGE_KEY = "<<"
 
 
 class Pairs(tuple[tuple[object, object], ...]):
-    """An object with all of its keys, doubled ones too."""
+    """A JSON, YAML or TOML object as its pairs of key and value, so that duplicate keys are kept."""
 
     __slots__ = ()
 

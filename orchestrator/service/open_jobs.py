@@ -94,7 +94,7 @@ class OpenJobs:
         reason = f"{job.owner!r} has reached CONVOY_MAX_OPEN_JOBS, which is {self._bounds.open_jobs}"
         if self._bounds.queued_jobs:
             reason += f", and CONVOY_MAX_QUEUED_JOBS, which is {self._bounds.queued_jobs}"
-        raise BadInput("owner", reason, "Submit it again when a job has ended; the key is still free")
+        raise BadInput("owner", reason, "Submit it again when a job has ended. You can use the same key")
 
     async def _without_existing(self, started: Mapping[str, _NewJob]) -> dict[str, _NewJob]:
         """Leave out repeated submissions, which get the first one's answer."""

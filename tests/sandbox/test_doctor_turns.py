@@ -79,4 +79,4 @@ def test_a_program_that_calls_no_model_fails(server, turns, monkeypatch, script,
 
 def test_it_is_noted_if_no_agent_was_tried(turns):
     [finding] = turns(SED_ROLE)
-    assert (finding.grade, finding.says[:13]) == ("note", "none was made")
+    assert (finding.grade, finding.says[:10]) == ("note", "not tried:")

@@ -201,7 +201,9 @@ class ForgeApi(GitHubAPI):
     def check_length(self, path: str, length: int) -> None:
         """Raise `BadInput` if a list exceeds `MAX_ITEMS`, so that endless pagination stops."""
         if length > MAX_ITEMS:
-            raise BadInput("pull_request", f"{path} lists more than {MAX_ITEMS:,} items", "Use a new one")
+            raise BadInput(
+                "pull_request", f"{path} lists more than {MAX_ITEMS:,} items", "Open a new pull request"
+            )
 
     @override
     async def _request(
@@ -282,7 +284,7 @@ class ForgeApi(GitHubAPI):
             raise kind(SERVICE, reason, "Check the network and the server") from error
         except (msgspec.ValidationError, ValueError, KeyError, TypeError) as error:
             # gidgethub raises the last three for a body or a status that it does not know.
-            reason = f"the reply of {host.url} to {request} is not {host.kind}'s: {self._quote(error)}"
+            reason = f"the reply of {host.url} to {request} is not valid for {host.kind}:{self._quote(error)}"
             raise Unreachable(SERVICE, reason, "Check the server and its address") from error
 
     def _quote(self, error: Any) -> str:

@@ -38,4 +38,8 @@ def _read[T](file: Path, shape: type[T]) -> T:
         content = parse_document(read_limited(file).decode(), file.name) if file.exists() else {}
         return decoding.convert(content, shape)
     except OSError, ValueError, msgspec.MsgspecError:  # the parser's message may quote a token
-        raise BadInput(str(file), "gh's settings can't be read", "Repair them, or list URLs") from None
+        raise BadInput(
+            str(file),
+            "gh's settings can't be read",
+            "Repair this file, or name repositories by their full URLs",
+        ) from None

@@ -330,7 +330,7 @@ def _check_tokens_have_hosts(remote: Address, environment: Mapping[str, str]) ->
     for names, variable in ((("GITEA_TOKEN",), "GITEA_INSTANCE_URL"), (_SERVER_TOKENS, "GH_HOST")):
         if (token := _token_source(environment, names)) and not environment.get(variable):
             url = f"{remote.scheme}://{remote.authority}" if remote.is_web else f"https://{remote.host}"
-            reason = f"it is not set, so {token} is sent to no host"
+            reason = f"it is not set, so the host for {token} is unknown"
             raise BadInput(variable, reason, f"If the token is for this remote, set {variable}={url}")
 
 

@@ -52,7 +52,7 @@ _OBJECT_FORMAT = re.compile(r"unknown object format|mismatched algorithms|server
 _EXTENSION = re.compile(
     r"unsupported extension name extensions\.(\S+)|unknown repository extensions? found:\W*(\w+)"
 )
-_CLONE = "Give a clone of it: git clone --no-local"
+_CLONE = "Clone it with `git clone --no-local`, and use that clone"
 _FORMATS = {
     "refstorage": ("its refs are in the reftable format", "Run git refs migrate --ref-format=files in it"),
     "partialclone": ("it is a partial clone", "Give a full clone"),

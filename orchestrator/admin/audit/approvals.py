@@ -48,7 +48,7 @@ def approval_faults(
     elif strategy is Strategy.SEMANTIC:
         yield "a model has merged it after its review"
     elif strategy is Strategy.STRUCTURAL and landed.needs_check:
-        yield "rules that need a review have merged it after its review"
+        yield "it was merged after its review, by structural rules whose result needs a check"
     reviewed, landed_edits = ({edit.path: edit for edit in proposal.edits} for proposal in (approved, landed))
     for path, before, after in change.files:
         edit = reviewed.get(path)

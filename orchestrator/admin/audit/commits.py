@@ -67,7 +67,7 @@ async def audit_commits(
         )
         return
     for path in differing:
-        what = f"{published.commit[:12]} does not hold it as change {published.change} left it"
+        what = f"{published.commit[:12]} has another version of it than change {published.change}"
         report.add(Check.LOST, f"{name}:{path}", what)
 
 

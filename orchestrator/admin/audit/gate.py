@@ -53,7 +53,7 @@ class GateHistory:
         was = before.gate.green
         green = after.gate.green
         if green != was and (green is None or not (was or 0) <= green <= after.changes):
-            yield f"green has moved from {was} to {green}, with the head at {after.changes}"
+            yield f"the last green change has moved from {was} to {green}, with the head at {after.changes}"
         elif green != was and green not in self.passed:
             yield f"change {green} is green, and has not passed the check"
 

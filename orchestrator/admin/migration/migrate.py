@@ -141,9 +141,7 @@ class Migration:
             except Undecodable:
                 is_same = False
             if not is_same:
-                reason = (
-                    f"{at.topic} holds records that differ from what the old data and its repositories give"
-                )
+                reason = f"{at.topic} already holds other records than this migration would write"
                 raise BadInput("--to", reason, "Name an unused prefix: convoy migrate --to PREFIX")
         return planned[end:]
 

@@ -42,7 +42,7 @@ async def try_agents(
         if role.provider == CODING_AGENT and role.options.keys() & {"preset", "key"}:
             alike.setdefault((role.model, frozenset(role.options.items())), []).append(role)
     if not alike:
-        text = "none was made: no coding agent with a model can run here"
+        text = "not tried: no coding agent with a model can run here"
         yield Finding(_WHAT, Grade.NOTE, text, "Install one and set its key; see the notes on roles")
         return
     policy = await asyncio.to_thread(policy_of, settings)

@@ -176,7 +176,7 @@ async def _try_topic(bus: KafkaBus, admin: BrokerAdmin, topics: Topics, allowed:
     if known and not all(
         {Operation.CREATE.name, Operation.DELETE.name} <= operations for operations in known
     ):
-        return good("trial", "left out: this user may not create and delete topics")
+        return good("trial", "skipped: this user may not create and delete topics")
     name = f"{topics.prefix}.doctor.{uuid.uuid4().hex[:8]}"
     config = next(item.config for item in topics.settings(()) if item.name == topics.proposals)
     value = os.urandom(MAX_LARGE_RECORD_BYTES)

@@ -141,7 +141,7 @@ async def skip(fleet: Fleet, topic: str, partition: int, offset: int) -> None:
         if not undecodable.is_garbage:
             await write(fleet, [skip_mark(fleet.topics.dead_letters, topic, partition, offset)])
             return
-    raise BadInput("OFFSET", "no process stops at that record", "There is nothing to skip")
+    raise BadInput("OFFSET", "that record does not block any process", "There is nothing to skip")
 
 
 def kind_of(topics: Topics, topic: str) -> type[AnyRecord]:

@@ -304,7 +304,7 @@ async def _mark(fleet: Fleet, known: Known, *, is_final: bool) -> None:
     ends = await _read_ends(fleet, known)
     if await _is_projected(fleet) and (new := await _jobs_using(fleet.jobs(), known.workspace, known.jobs)):
         reason = f"job {new[0].job_id} has begun in {known.workspace!r} meanwhile"
-        raise BadInput("WORKSPACE", reason, "It is not forgotten. Try again after the job's end")
+        raise BadInput("WORKSPACE", reason, "The workspace is kept. Try again after the job has ended")
     # The lasting keys come first: once the jobs are hidden, an interrupted command can't find them again.
     keys = {ISSUES: known.issue_keys, **known.erasure.keys_by_topic(topics)}
     marks = marks_of(keys, ends, is_final=is_final)

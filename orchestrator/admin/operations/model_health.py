@@ -198,13 +198,13 @@ def _finding(roles: Sequence[str], models: tuple[ModelState, ...]) -> Finding:
         if not any(model.cause for model in models):
             return Finding("breaker", Grade.GOOD, text, models=models)
         return Finding(
-            "breaker", Grade.NOTE, text, "See why the last call failed; the next reply ends this", models
+            "breaker", Grade.NOTE, text, "Check that cause. The next successful call clears this note", models
         )
     if any(closed):
         remedy = "Another provider of the role is asked meanwhile. See the status of this one"
         return Finding("breaker", Grade.NOTE, text, remedy, models)
     place = f"[[roles.{roles[0]}.next]]"
-    remedy = f"Tasks wait, without using up attempts. See its provider's status; {place} names another one"
+    remedy = f"Tasks wait, without using up attempts. See the provider's status, or add another in {place}"
     grade = Grade.BAD if all(model.breaker == Circuit.OPEN for model in models) else Grade.NOTE
     return Finding("breaker", grade, text, remedy, models)
 

@@ -20,8 +20,10 @@ from codeconvoy.workers.roles.pools import PoolMap, pool_queues
 async def diagnose_pools(settings: Settings, environment: Mapping[str, str], pools: PoolMap) -> list[Finding]:
     findings = []
     if settings.pools and settings.pool_map != pools:
-        text = "CONVOY_POOLS here differs from the orchestrator's, which applies"
-        findings.append(Finding("pools", Grade.NOTE, text, "Restart the orchestrator to change the map"))
+        text = "CONVOY_POOLS here differs from the orchestrator's value, which is the one in effect"
+        findings.append(
+            Finding("pools", Grade.NOTE, text, "To change the pools, restart the orchestrator with it")
+        )
     if not pools.rules:
         return findings
     try:
@@ -31,7 +33,7 @@ async def diagnose_pools(settings: Settings, environment: Mapping[str, str], poo
             running = await running_workers(fleet, queues | _list_used_queues(jobs))
     except (ConvoyError, RedisError, OSError) as error:
         text = f"their workers and jobs can't be listed: {error}"
-        return [*findings, Finding("pools", Grade.NOTE, text, "Mend the other findings first")]
+        return [*findings, Finding("pools", Grade.NOTE, text, "Fix the other problems first")]
     return [*findings, *describe_pools(pools, running, jobs)]
 
 

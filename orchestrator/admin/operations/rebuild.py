@@ -107,7 +107,7 @@ class _Rebuild[S]:
             if ahead is None:
                 return self._result(compared=True, differing=differing)
             await self._fold_to(ahead)
-        reason = "it moves faster than it can be rebuilt"
+        reason = "new records arrive faster than the rebuild can catch up"
         raise Unavailable("projection", reason, "Try again when the fleet is less busy")
 
     async def _fold_to(self, offset: int) -> None:

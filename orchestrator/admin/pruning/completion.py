@@ -23,7 +23,7 @@ from codeconvoy.workers.runtime.bus.forgotten import ForgetMark
 def locked(fleet: Fleet, on_note: Callable[[str], None]) -> AbstractAsyncContextManager[Lock]:
     """Hold the lock that lets one process prune at a time."""
     lock = fleet.redis.lock(f"{{{fleet.redis_prefix}:pruning}}", timeout=LOCK_SECONDS, thread_local=False)
-    busy = Unavailable("prune", "another one is still running", "Try again after its end")
+    busy = Unavailable("prune", "another `convoy prune` is still running", "Try again after it has ended")
     return hold_lock(lock, lambda: on_note("Waiting for another `convoy prune` to end…"), busy)
 
 

@@ -46,7 +46,7 @@ def check_deletable(admin: BrokerAdmin, topics: Sequence[str]) -> None:
     for topic, settings in admin.settings(topics).items():
         if "delete" not in settings.get("cleanup.policy", "delete"):
             reason = f"{topic} is compacted, so Kafka refuses to delete its records"
-            raise BadInput("cleanup.policy", reason, "Set it to delete")
+            raise BadInput("cleanup.policy", reason, "Set the topic's cleanup.policy to `delete`")
 
 
 async def prune(
@@ -60,7 +60,9 @@ async def prune(
     fleet = survey.fleet
     async with locked(fleet, on_note) as lock:
         if (await survey.log.marks()).count != survey.mark_count:
-            raise Unavailable("prune", "another command has erased data meanwhile", "Run this one again")
+            raise Unavailable(
+                "prune", "another command has erased data meanwhile", "Run `convoy prune` again"
+            )
         plan = await _remove_subjects(survey, agreed, lock)
         await request_cleaning(fleet, survey.before)
         await _cut(survey, plan, admin)
@@ -86,7 +88,9 @@ async def _remove_subjects(survey: FleetSurvey, plan: PrunePlan, lock: Lock) -> 
         if is_unchanged:
             return latest
     raise Unavailable(
-        "prune", "new jobs keep continuing the old work", "Try again when the fleet is less busy"
+        "prune",
+        "new jobs keep using the work that was to be deleted",
+        "Try again when the fleet is less busy",
     )
 
 

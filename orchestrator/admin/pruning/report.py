@@ -24,7 +24,7 @@ _CAUSES = {
         "{subject} has a pending result", "Merge or delete {branch} in {repository}, or " + _FORGET
     ),
     PruneHold.STOPPED_GOAL: _Cause(
-        "{subject} has an unfinished goal", "Have it retried, or drop it with `convoy {drop}`"
+        "{subject} has an unfinished goal", "Retry the goal, or drop it with `convoy {drop}`"
     ),
     PruneHold.UNREACHABLE_REMOTE: _Cause(
         "{subject} has a result at {repository}, which can't be fetched",
@@ -109,7 +109,7 @@ def _describe(holder: Holder, survey: FleetSurvey) -> _Cause:
             names |= _places_of(name, survey)
     reason, remedy = _CAUSES[holder.hold]
     if holder.hold is PruneHold.PENDING_RESULT and not survey.gives_up:
-        remedy += ". --give-up takes all old results whose branches git keeps"
+        remedy += ". --give-up also prunes old results whose branches have all their changes"
     return _Cause(reason.format_map(names), remedy.format_map(names))
 
 

@@ -123,5 +123,5 @@ async def _doubt_access(forge: Forge, record: PullRecord, login: str) -> str:
     if can_write is False:
         return f"{login} has no write access"
     if can_write is None and record.merges:  # the fleet would use its own token
-        return "your token does not show a person with write access. Approve it on the forge"
+        return "your write access can't be confirmed with your token. Approve the pull request on the forge"
     return ""

@@ -191,7 +191,7 @@ class GitServer:
         if not self.transport.ignored:
             return ""
         return (
-            f". The clone's {', '.join(self.transport.ignored)} applies only to its owner's own fleet: "
+            f". The clone's {', '.join(self.transport.ignored)} is ignored except on its owner's fleet: "
             "set it in the git worker's global configuration"
         )
 

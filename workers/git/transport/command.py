@@ -232,7 +232,9 @@ def _run(
         reason = f"`git {arguments[0]}` took over {deadline:.0f} seconds"
         if arguments[0] in _CONNECTING:
             raise NoAnswer("git remote", reason, "Check the network and the server") from late
-        raise GitUnavailable("git", reason, "Try again, or see why") from late
+        raise GitUnavailable(
+            "git", reason, "Try again. If it stays this slow, check the load and the disk"
+        ) from late
     except OSError as error:
         raise_if_full(error)
         raise GitUnavailable("git", f"it can't be started: {error}", "Install git") from error

@@ -77,7 +77,7 @@ def test_the_ssh_command_of_a_clone_counts_only_on_its_owners_machine(clone, sou
     assert GitServer(url, read_transport(source, follows_user=True)).branches(source) == {
         "main": source.commit
     }
-    with pytest.raises(BadInput, match=r"(?s)publickey.*The clone's core.sshcommand applies only"):
+    with pytest.raises(BadInput, match=r"(?s)publickey.*The clone's core.sshcommand is ignored"):
         GitServer(url, read_transport(source, follows_user=False)).branches(source)
 
 

@@ -1,4 +1,4 @@
-"""Finds the roles that can do a new job."""
+"""Finds out which roles have no worker for a new job, and why."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -13,10 +13,11 @@ from codeconvoy.workers.roles.factory import check_declared
 async def why_roles_cannot_run(
     fleet: Fleet, roles: Sequence[str], *, starts_workers: bool
 ) -> Mapping[str, str]:
-    """Return why each of these roles can't work now, with the remedy. Roles that can are left out.
+    """Map each of `roles` that can't work now to the reason and its remedy.
 
-    `starts_workers`: a missing worker is started on this machine, as in a fleet on demand. No agent's
-    program is run here, since that takes seconds. Its worker tries it before a job is submitted.
+    Without `starts_workers`, a role needs a running worker. With it, as in a fleet on demand, a missing
+    worker will be started on this machine, so the role only has to be known and correctly set up. The agent's
+    program is not run here, since that takes seconds. The worker tries it before a job is submitted.
     """
     pools = await fleet_pools(fleet)
     running = await running_roles(fleet.redis, fleet.redis_prefix, roles, ("", *pools.names))

@@ -1,4 +1,4 @@
-"""Says what a project's settings test, and what they leave to CI."""
+"""Lists the commands of a project's settings, what their trial run has tested, and what is left to CI."""
 
 from collections.abc import Iterator
 
@@ -19,7 +19,11 @@ def command_rows(settings: ProjectSettings) -> Iterator[tuple[str, str]]:
 
 
 def trial_rows(setup: ProjectSetup, output: str = "") -> Iterator[tuple[str, str]]:
-    """Yield what a trial has shown. `output` is that of its check, if it was kept."""
+    """Yield a label and a text for each finding of the trial run of a project's settings.
+
+    The rows are the count of tests, the time of the check, and what the check leaves out. `output` is the
+    check's output, if that was kept.
+    """
     yield "tests", str(setup.counts or "not counted, since there is no test report")
     if setup.settings.check and setup.counts is None and not has_test_count(output):
         yield "warning", "the check may run no test: break some code, and see whether it fails"

@@ -1,4 +1,4 @@
-"""Finds a job or a task by its id, and the later one that continues it."""
+"""Finds the job or task that an id on the command line means, and the later jobs that continue it."""
 
 import asyncio
 import re
@@ -44,7 +44,7 @@ _SEE_JOBS = "`convoy jobs` lists them, and `convoy run` starts one"
 
 
 class TaskDefault(NamedTuple):
-    """The tasks that a command may take if it is given no id."""
+    """A filter for the task that a command acts on if it gets no id, such as the one with a question."""
 
     description: str
     fits: Callable[[TaskState], bool]
@@ -64,11 +64,12 @@ async def find_task(
 ) -> tuple[JobState, TaskState]:
     """Return the task whose id begins with `prefix`, and its job.
 
-    The short id of a goal means the task that works on it now, and a whole id exactly that task.
-    Without a prefix, it is the only task that fits `default` in the latest of `default_jobs` that has any.
+    A goal's id is the id of its first task. The start of that id means the goal's latest task, and the whole
+    id means exactly the first task. If `prefix` is None, the latest of `default_jobs` with tasks that pass
+    the filter `default` is used, and must have only one.
 
     Raises:
-        BadInput: there is none, or there are several.
+        BadInput: nothing matches, or there are several matches.
     """
     if prefix is not None:
         prefix = await resolve_row(projection, prefix)
@@ -113,10 +114,13 @@ def _only_goal(jobs: Sequence[JobState], prefix: str) -> str:
 
 
 async def default_recipient(projection: Jobs, text: str, *, is_answer: bool) -> str:
-    """Return the id for a message that names none: the task that asks, the only goal, or the latest job.
+    """Return the id of the task or job that gets a message if the user has given no id.
+
+    An answer goes to the task that has asked a question. Any other message goes to the only goal of the
+    latest job, or to that job itself if it is a campaign or has several goals.
 
     Raises:
-        BadInput: no single task asks, or the text is an id, whose message was forgotten.
+        BadInput: not exactly one task has a question, or `text` looks like an id without a message.
     """
     names = (state.name for job in await jobs_matching(projection, text) for state in job.tasks.values())
     is_row = " " not in text and await resolve_row(projection, text) != text
@@ -135,7 +139,10 @@ async def default_recipient(projection: Jobs, text: str, *, is_answer: bool) -> 
 
 
 def task_in(jobs: Sequence[JobState], prefix: str) -> tuple[JobState, TaskState]:
-    """Do what `find_task` does, for jobs that are loaded already."""
+    """Return the task of `jobs` whose id begins with `prefix`, and its job; else raise `BadInput`.
+
+    A task whose `id` in the job file is `prefix` is preferred.
+    """
     for job in jobs if prefix else ():  # an `id` of a job file means the latest job that has it
         if named := next((state for state in job.tasks.values() if state.name == prefix), None):
             return job, named
@@ -157,7 +164,10 @@ def task_in(jobs: Sequence[JobState], prefix: str) -> tuple[JobState, TaskState]
 
 
 def current_job(job: JobState, jobs: Sequence[JobState], goal_id: str = "") -> JobState:
-    """Return the last job that has carried the work of a job, or of one of its goals; else the job itself."""
+    """Return the job that holds a job's work now: the last one to rebase it, or else `job` itself.
+
+    With `goal_id`, only the work of that goal counts.
+    """
     goal_ids = {goal_id} if goal_id else {state.task.goal_id for state in job.tasks.values() if state.unit}
     records = goal_records(jobs)
     carriers = filter(None, (records[known].carrier for known in goal_ids & records.keys()))
@@ -168,7 +178,9 @@ def current_job(job: JobState, jobs: Sequence[JobState], goal_id: str = "") -> J
 
 
 def latest_task(jobs: Sequence[JobState], task_id: str) -> tuple[JobState, TaskState]:
-    """Return the task that holds the conversation of a task now, with its job.
+    """Return the last task that continues `task_id` in retries and follow-ups, and its job.
+
+    If nothing continues the task, that is the task itself.
 
     Raises:
         BadInput: the task is unknown, or a job that continues it has not created its tasks yet.
@@ -213,13 +225,16 @@ def latest_retry(job: JobState, jobs: Sequence[JobState]) -> JobState:
 
 
 def related_jobs(job: JobState, jobs: Sequence[JobState]) -> list[JobState]:
-    """Return a job with all that it continues or that continue it, also indirectly, oldest first."""
+    """Return a job's family, oldest first: all jobs linked to it by retries, follow-ups or updates."""
     families = job_families([*(other for other in jobs if other.refusal is None), job])
     return next(family for family in families if any(member is job for member in family))
 
 
 def job_families(jobs: Sequence[JobState]) -> list[list[JobState]]:
-    """Group the jobs that continue each other, oldest first. The group of the latest job comes first."""
+    """Split jobs into families: the jobs that are linked by retries, follow-ups or updates.
+
+    Each family is sorted oldest first. The family of the latest job comes first.
+    """
     by_id = {job.job_id: job for job in jobs}
     owners = {task_id: job_id for job_id, job in by_id.items() for task_id in job.tasks}
     links: dict[str, set[str]] = {job_id: set() for job_id in by_id}
@@ -258,7 +273,7 @@ def _age(job: JobState) -> tuple[int, str]:
 
 
 def continuations(jobs: Sequence[JobState]) -> dict[str, JobState]:
-    """Map the id of each job and task that a later job continues to that job."""
+    """Map the id of each job or task that was retried or followed up to the job that continues it."""
     successors: dict[str, JobState] = {}
     for job in reversed(jobs):
         if job.spec is not None and job.refusal is None:
@@ -270,12 +285,13 @@ def continuations(jobs: Sequence[JobState]) -> dict[str, JobState]:
 async def find_job_or_task(
     projection: Jobs, wanted: str | None, *, prefers_task: bool = False
 ) -> tuple[JobState, TaskState | None]:
-    """Return the job that an id names, or the task that it names with its job; the latest job for None.
+    """Return `(job, None)` if `wanted` names a job, and `(job, task)` if it names a task.
 
-    A task's `id` in a job file comes first. Characters that begin both kinds of ids mean the preferred kind.
+    None means the latest job. A task's `id` in a job file is matched first. If `wanted` is the start of both
+    a job's and a task's id, `prefers_task` decides.
 
     Raises:
-        BadInput: there is none, or there are several.
+        BadInput: nothing matches, or there are several matches.
     """
     if wanted is not None and wanted.strip():
         wanted = await resolve_row(projection, wanted)
@@ -298,7 +314,10 @@ def is_ticket(job: JobState) -> bool:
 
 
 async def require_started_job(projection: Jobs, wanted: str | None) -> None:
-    """Refuse a command that changes something if it has no id, and would act on a ticket."""
+    """Raise `BadInput` if no id is given, and the default job is one of `convoy tickets`.
+
+    Commands that change something call this, since a ticket has to be named by its id.
+    """
     if wanted is None and is_ticket(job := await find_job(projection, None)):
         remedy = f"To act on the latest ticket, give its id: {job.job_id[:SHORT_ID]}. `convoy jobs` lists all"
         raise BadInput("job", "you have started no job, and a ticket has to be named", remedy)
@@ -307,8 +326,9 @@ async def require_started_job(projection: Jobs, wanted: str | None) -> None:
 async def default_jobs(projection: Jobs) -> Sequence[JobState]:
     """Return the jobs that a command without an id may mean, the latest first.
 
-    Those are the user's jobs for the branch of the working directory, or else their latest. In a
-    `meant_clone`, it is never one of another repository. Tickets count only if the user has no other job.
+    Those are the user's jobs for the branch that is checked out. If there are none, it is the user's latest
+    job, which on a deployed fleet must be for this clone's repository: see `meant_clone`. The jobs of tickets
+    count only if the user has no other job.
 
     Raises:
         BadInput: the user has no job yet, or all jobs for the branch are somebody else's.
@@ -345,11 +365,12 @@ async def default_jobs(projection: Jobs) -> Sequence[JobState]:
 async def find_job(projection: Jobs, wanted: str | None) -> JobState:
     """Return the only job whose id begins with `wanted`; for None, the first of `default_jobs`.
 
-    The id of a goal or a task means the latest job that has worked on it, and `GROUP:ROW` a target's.
-    One that was submitted a moment ago may not have reached the projection: a whole id is waited for.
+    The id of a goal or a task means the latest job that has worked on that goal, and `GROUP:ROW` means the
+    current job of that target. A job that was just submitted may not be in Redis yet, so a whole id is looked
+    up again for `SETTLE_SECONDS`.
 
     Raises:
-        BadInput: there is none, or there are several.
+        BadInput: nothing matches, or there are several matches.
     """
     if wanted is None:
         return (await default_jobs(projection))[0]

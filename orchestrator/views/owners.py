@@ -7,7 +7,10 @@ from codeconvoy.schemas.workspace.state import Base
 
 
 def own_jobs(jobs: Sequence[JobState], owner: str) -> list[JobState]:
-    """Return an owner's jobs and the ownerless ones in their workspaces, or else all ownerless jobs."""
+    """Return the jobs of `owner`, and the jobs without an owner that share a workspace with them.
+
+    If `owner` has no job at all, return all jobs without an owner.
+    """
     workspaces = {_workspace_of(job) for job in jobs if job.owner == owner}
     if not workspaces:
         return [job for job in jobs if not job.owner]
@@ -16,7 +19,12 @@ def own_jobs(jobs: Sequence[JobState], owner: str) -> list[JobState]:
 
 
 def result_owners(jobs: Sequence[JobState], bases: Mapping[str, Base]) -> dict[str, str]:
-    """Map the ids of a branch's jobs to the owners of their results. An ownerless job's may be adopted."""
+    """Map the id of each job of a branch to the owner whose result the job is part of.
+
+    That is the job's own owner. A job without one gets the owner of its workspace: the one in the workspace's
+    base, or else whoever has adopted the branch's ownerless work, or else the first owner of a job in that
+    workspace.
+    """
     used = {name: bases[name] for name in map(_workspace_of, jobs) if name in bases}
     adopter = next((base.adopted_by for base in used.values() if base.adopted_by), "")
     owners = {name: adopter if base.owner is None else base.owner for name, base in used.items()}

@@ -46,10 +46,10 @@ _TITLES = {
 
 
 def reason_of(job: JobState, count: str | None = None, listed: Collection[str] = ()) -> str:
-    """Return why a job has ended, with goals named by their text: no view shows their numbers.
+    """Return why a job has ended, for people: goals are named by their text, not by number.
 
-    `count` replaces the count that was recorded at the job's end, which an undo or a retry outdates.
-    `listed` has the ids of the units whose end the caller shows in another place.
+    `count` replaces the count of finished goals that was recorded at the job's end, which an undo or a retry
+    outdates. `listed` has the unit ids of the goals to leave out, because the caller lists them itself.
     """
     reason = job.reason
     # The goals of a failed update may not have reached the result branch.
@@ -91,7 +91,11 @@ def _summary_of_goals(job: JobState, count: str | None, listed: Collection[str])
 
 
 def relation_of(job: JobState) -> str:
-    """Return what a job is to the one that it continues. The retry of a goal is a follow-up without news."""
+    """Return how a job relates to earlier ones: `Update`, `Further goals`, `Follow-up` or `Retry`.
+
+    The retry of one goal is stored as a follow-up. It is called `Retry` since it has no new message from a
+    person.
+    """
     if job.purpose.is_update:
         return "Update"
     if job.spec is None or not job.purpose.is_continuation:
@@ -133,7 +137,7 @@ def goal_of(spec: JobSpec) -> str:
 
 
 def title_goals(spec: JobSpec) -> list[str]:
-    """Return the goals that give a job its title; at least one."""
+    """Return the texts of the goals from which a job's title is made; at least one."""
     goals = [task.goal for task in listed_tasks(spec) if task.goal]
     # A retry or a follow-up inherits the goal of a whole job, but runs only some of its tasks.
     if goals and spec.purpose.is_continuation:
@@ -150,12 +154,15 @@ def short_goal(title: str) -> str:
 
 
 def quoted_titles(titles: Iterable[str]) -> str:
-    """Name some goals in a sentence."""
+    """Return the first three titles, shortened and in quotes, as a list for a sentence."""
     return first_names([f"“{short_goal(title)}”" for title in dict.fromkeys(titles)], _TITLES_SHOWN)
 
 
 def goal_title(task: Task) -> str:
-    """Return the title of an author's goal, also if its task only carries it."""
+    """Return the title of a task's goal: the path of its file, or else the heading of its text.
+
+    A task that rebases earlier work has the title of that work.
+    """
     path = task.carried.author.path if task.carried else task.path
     return path or title_of(task.goal)
 
@@ -174,12 +181,19 @@ def describe_link(link: PullRequestLink) -> str:
 
 
 def first_line(text: str) -> str:
-    """Return the first line of a text that has one. Pages shorten it by CSS, so no secret is cut in half."""
+    """Return the first line of a text that is not blank.
+
+    The line is not shortened. The board does that with CSS, so that no secret is cut in half before it is
+    redacted.
+    """
     return text.strip().partition("\n")[0]
 
 
 def task_title(state: TaskState) -> str:
-    """Return the heading of a task. Unlike its subject, that is never empty or cut."""
+    """Return the heading of a task's page, such as `Review: Add paging`.
+
+    Unlike `subject_of`, it is never empty, and the goal's title is not shortened.
+    """
     task = state.task
     goal = title_of(task.goal)
     label = kind_of(task.work).label
@@ -206,7 +220,11 @@ def job_title(job: JobState, name_of: Callable[[str], str] = title_of) -> str:
 
 
 def result_title(job: JobState, name_of: Callable[[str], str]) -> str:
-    """Return the title of a job's result. If the job has carried goals, it names those and its own."""
+    """Return the title of a job's result, such as `Add paging, and 2 more goals`.
+
+    If the job has rebased the goals of earlier jobs, those count too. `name_of` makes a title from a goal's
+    text.
+    """
     units = [unit for unit in job.units.values() if unit.authors and unit.stage is Stage.DONE]
     tasks = [job.tasks[unit.authors[0]].task for unit in units]
     goals = list(dict.fromkeys(task.goal for task in tasks if task.goal))

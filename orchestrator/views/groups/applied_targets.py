@@ -1,4 +1,7 @@
-"""Finds the targets of a group that the user has merged with git, which no log shows yet."""
+"""Finds the targets of a group whose results the user has merged with git.
+
+Kafka has no record of such a merge yet, so the repositories are asked.
+"""
 
 from collections.abc import Mapping
 
@@ -12,7 +15,10 @@ from codeconvoy.workers.job_projection.job_search import latest_first
 
 
 async def read_applied_targets(fleet: Fleet, group: JobGroup, pulls: Mapping[str, PullRecord]) -> set[str]:
-    """Return the targets that are ready by their records, and whose branches have all of their work."""
+    """Return the names of the targets that are recorded as ready, but are merged already.
+
+    A target is merged if the user's branch in its repository has all changes of the target's workspace.
+    """
     steps = plan_group(group, pulls)
     ready = {
         name: target

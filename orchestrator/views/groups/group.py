@@ -30,7 +30,7 @@ _APPLIED = TargetStep(TargetState.APPLIED, NextActor.NOBODY, is_success=True)
 
 
 class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
-    """One target. The fields are the keys of its JSON."""
+    """One row of a group's table: a repository, folder or ticket. The fields are the keys of its JSON."""
 
     target: str
     name: str
@@ -54,12 +54,12 @@ class TargetRow(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def shown_state(self) -> str:
-        """The state for people. Programs get that of the job."""
+        """The state that people see: `asking` if the agent has a question, else `state`."""
         return "asking" if self.question else self.state
 
 
 class GroupView(msgspec.Struct, frozen=True, kw_only=True):
-    """A group. The fields are the keys of its JSON."""
+    """The table of a group: a row for each target, and the totals. The fields are the keys of its JSON."""
 
     group: str
     owner: str
@@ -88,7 +88,7 @@ class GroupView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def shared_failures(self) -> dict[str, list[TargetRow]]:
-        """The rows that have failed like another one, by their `failure`."""
+        """The rows by their `failure`, for each failure that at least two targets have."""
         alike: dict[str, list[TargetRow]] = {}
         for row in self.targets:
             alike.setdefault(row.failure, []).append(row)
@@ -101,10 +101,10 @@ def view_group(
     unusable: Mapping[str, str] | None = None,
     applied: Collection[str] = (),
 ) -> GroupView:
-    """Return a group's table.
+    """Build the table of a group from the group's state and its pull requests.
 
-    `unusable` has the reasons why a command could start no job for a target. The `applied` targets were
-    merged with git.
+    `unusable` maps each target for which a command could start no job to the reason. `applied` names the
+    targets whose results the user has merged with git.
     """
     steps = plan_group(group, pulls) | dict.fromkeys(applied, _APPLIED)
     statuses = {url: status_of(record) for url, record in pulls.items()}
@@ -177,7 +177,7 @@ def view_group(
 
 
 def count_held_by_pilot(group: JobGroup, pulls: Mapping[str, PullRecord]) -> int:
-    """Return how many targets wait only for the approval of the pilot; 0 while that is still at work."""
+    """Return how many targets wait for the user to approve the pilot; 0 while any target is busy."""
     steps = plan_group(group, pulls).values()
     if any(step.is_busy for step in steps):
         return 0
@@ -225,7 +225,11 @@ def _problems_on_base(target: GroupTarget, step: TargetStep) -> int | None:
 
 
 def awaits_ci(record: PullRecord, now: int) -> bool:
-    """Return whether the fleet is still getting CI's verdict. A silent forge has as long as CI has."""
+    """Return whether the fleet is looking after a pull request whose CI has no verdict yet.
+
+    If the pull request's report has no outcome, as when the forge does not answer, this is true until CI's
+    deadline has passed since the last report or job.
+    """
     if record.ci is None or record.upkeep is None:
         return False
     if (outcome := PullOutcome.of(record.report)) is not None:
@@ -235,12 +239,19 @@ def awaits_ci(record: PullRecord, now: int) -> bool:
 
 
 def reached_bound_key(fleet: Fleet, owner: str) -> str:
-    """Return the key that has CONVOY_MAX_OPEN_JOBS while that holds jobs back. A client lacks the setting."""
+    """Return the Redis key that exists while CONVOY_MAX_OPEN_JOBS holds an owner's jobs back.
+
+    The key's value is that limit, which a client does not have among its own settings.
+    """
     return f"{{{fleet.redis_prefix}:reached-bound}}:{owner}"
 
 
 async def with_delays(fleet: Fleet, view: GroupView) -> GroupView:
-    """Add what the targets at work wait for. That reads their whole jobs."""
+    """Return a group's table in which each delayed target has the cause as its `reason`.
+
+    A cause is, for example, a missing worker or a paused job. This loads the whole job of each running
+    target.
+    """
     at_work = (
         row for row in view.targets if row.turn is NextActor.FLEET and row.state is not TargetState.WAITING
     )
@@ -270,9 +281,10 @@ def _delay_of(job: JobState, running_roles: Collection[str], now: int) -> str:
 
 
 def short_names(targets: Collection[str]) -> dict[str, str]:
-    """Return each target without the folders that it shares with the others of its kind: paths or URLs.
+    """Map each target of a group to the short name that its row shows.
 
-    If all are tickets of one repository, their keys are enough.
+    The folders that all paths share are left out, and likewise for URLs: `/src/shop-a` and `/src/shop-b`
+    become `shop-a` and `shop-b`. If all targets are tickets of one repository, a name is the part after `#`.
     """
     places = {target.rpartition("#")[0] for target in targets}
     keys = {target: target.rpartition("#")[2] for target in targets}

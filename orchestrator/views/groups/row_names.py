@@ -14,7 +14,9 @@ _SHOWN = 10
 
 
 async def resolve_row(jobs: Jobs, wanted: str) -> str:
-    """Return the job id for `[OWNER/]GROUP:ROW`. Any other text, or one of an unknown group, is kept.
+    """Return the id of the current job of the target that `[OWNER/]GROUP:ROW` names.
+
+    If `wanted` has another form, or the group is unknown, `wanted` is returned unchanged.
 
     Raises:
         BadInput: the group has no such row or several, or the target has no job.
@@ -33,9 +35,11 @@ async def resolve_row(jobs: Jobs, wanted: str) -> str:
 
 
 def choose_target(names: Mapping[str, str], group: str, row: str) -> str:
-    """Return the target whose row has a name, or else the only one whose path, URL or key ends with it.
+    """Return the target of a group that the user means by `row`, or raise `BadInput`.
 
-    The names in the table grow when targets from other folders join, and the earlier ones keep working.
+    `names` maps each target to its name in the table. If none is called `row`, the only target whose path,
+    URL or key ends with `row` is chosen. So `shop-a` keeps working after another target has joined, and the
+    table shows `src/shop-a`.
     """
     end = row.rstrip("/").removesuffix(".git")
     matches = [target for target, name in names.items() if end in (name, target)]

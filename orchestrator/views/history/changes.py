@@ -1,4 +1,4 @@
-"""Reads what a change has done to its files."""
+"""Computes the diff of one landed change, from the versions of its files before and after it."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""Finds a task, its transcript and its model calls, with prompts and replies while they are kept."""
+"""Reads a task's transcript and its model calls from Redis, with the prompts and replies still kept."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence

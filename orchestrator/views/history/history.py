@@ -36,13 +36,13 @@ _SEE_LOG = "`convoy log FILE` shows what has happened to it"
 
 
 async def locate(workspaces: Workspaces, workspace: str | None, file: str) -> tuple[str, str]:
-    """Return the workspace and path that a user means.
+    """Return the workspace and the normalised path that a command such as `convoy log FILE` is about.
 
-    Without a workspace it is the only one or, if the fleet has chosen them all for one repository, the one
-    that changed the file last.
+    If `workspace` is None and there are several, the one that changed the file last is chosen. If users have
+    named workspaces themselves, that needs exactly one workspace to have changed the file.
 
     Raises:
-        BadInput: the path can't be one, or there are several workspaces.
+        BadInput: the path is invalid, the workspace is unknown, or the user has to choose one.
     """
     path = normalise(file, "FILE")
     known = await workspaces.names()
@@ -88,10 +88,12 @@ async def _latest_chosen(workspaces: Workspaces, names: Sequence[str], path: str
 
 
 async def change_at(workspaces: Workspaces, workspace: str, at: str | None) -> int | None:
-    """Return the number of the last change at `at`, which is a number or a time; None for the present.
+    """Return the number of the change that the option `--at` means; None if `at` is None.
+
+    `at` is the number of a change, or an ISO time, which means the last change up to then.
 
     Raises:
-        BadInput: it is neither, or there is no such change.
+        BadInput: `at` is neither a number nor a time, or there is no such change.
     """
     if at is None:
         return None
@@ -117,7 +119,7 @@ async def versions_of(fleet: Fleet, workspace: str, path: str, at: int | None) -
     """Return the versions of a file up to a change, oldest first and without contents.
 
     Raises:
-        BadInput: it has never existed by then.
+        BadInput: the file has not existed at or before the change `at`.
     """
     versions = await fleet.workspaces().versions(workspace, path)
     if not any(file.entry for file in versions):
@@ -140,7 +142,7 @@ async def with_contents(fleet: Fleet, workspace: str, files: Sequence[SeenFile])
 
 
 async def events_of(log: LogReader, workspace: str, path: str) -> Sequence[Event]:
-    """Return the events of a file in their order, each once."""
+    """Read the events of a file from Kafka, and return them in order, without duplicates."""
     by_id: dict[str, Event] = {}
     async for _, event in log.of_key(log.topics.events, file_key(workspace, path), Event):
         by_id.setdefault(event.event_id, event)
@@ -180,14 +182,14 @@ class Causes:
 
     @property
     def round(self) -> int:
-        """The round in which the agent wrote the change. An accepted change lands in a later one."""
+        """The round in which the agent wrote the change. A reviewed change lands in a later round."""
         if self.proposed and self.proposed.approval:
             return self.proposed.approval.round
         return self.change.round
 
     @property
     def overlaps(self) -> Sequence[Overlap]:
-        """The concurrent work that the change's author had written over."""
+        """The concurrent changes of others that the author of this change had overwritten."""
         result = self.proposed.result if self.proposed else None
         if isinstance(result, Worked):
             return result.overlaps
@@ -195,7 +197,7 @@ class Causes:
 
     @property
     def votes(self) -> Sequence[Ballot]:
-        """The votes by which the change was accepted, and those of people on its file."""
+        """The votes that accepted the change, and people's votes on the file since that change."""
         accepted = self.proposed.approval.ballots if self.proposed and self.proposed.approval else ()
         return (*accepted, *(arbitrations_of(self.job, self.path, self.change.number) if self.job else ()))
 
@@ -216,9 +218,11 @@ async def causes_of(
     *,
     with_applied: bool = False,
 ) -> Causes:
-    """Find the causes of a line, counted from 1, in the file after the change `at`; None: as it is now.
+    """Find the change, task, job, reviews and tests behind a line of a file, for `convoy why`.
 
-    If `with_applied` is set, a line of the workspace's base is looked for in the results that were applied.
+    `line` counts from 1, in the file as it was after the change `at`, or as it is now if `at` is None. If no
+    change of this workspace has written the line and `with_applied` is set, the applied changes of the
+    repository's other workspaces are searched.
 
     Raises:
         BadInput: there is no such file or line, or no change has written it.
@@ -288,14 +292,18 @@ async def _find_applied(
 
 
 def writer_of(contents: Sequence[bytes], line: int) -> int:
-    """Return the index of the version that brought a line of the last one. Lines count from 1."""
+    """Return the index of the version of a file that added `line` of its last version, as `git blame`.
+
+    `contents` are the versions, oldest first. Lines count from 1.
+    """
     return writers_of(contents)[:line][-1]  # to git, a carriage return alone does not end a line
 
 
 def writers_of(contents: Sequence[bytes], reverts: Container[int] = ()) -> list[int]:
-    """Return for each line of the last version the index of the version that added it.
+    """Return, for each line of a file's last version, the index of the version that added it.
 
-    A line that one of the `reverts` brings back keeps the writer that it had before.
+    `contents` are the versions, oldest first. `reverts` has the indexes of the versions that undo earlier
+    changes. A line that such a version brings back counts as added by its earlier writer.
     """
     lines = [BytesIO(content).readlines() for content in contents]
     writers = [0] * len(lines[0])
@@ -309,7 +317,11 @@ def writers_of(contents: Sequence[bytes], reverts: Container[int] = ()) -> list[
 
 
 def remover_of(contents: Sequence[bytes], original: bytes, line: int, reverts: Container[int] = ()) -> int:
-    """Return the index of the last version that removed a line of `original`, except for the `reverts`."""
+    """Return the index of the last version in `contents` that removed `line` of `original`.
+
+    `line` counts from 1. The versions whose indexes are in `reverts` don't count. Return 0 if no version has
+    removed the line.
+    """
 
     @cache
     def lacks_line(index: int) -> bool:

@@ -1,4 +1,8 @@
-"""Reads what one job has done for each of its goals. `follow_goals` joins these attempts across jobs."""
+"""Builds a `GoalView` for each goal of one job, from the states of the job's tasks.
+
+Such a view is an attempt: the work of one job on one goal. `follow_goals` joins a goal's attempts across its
+retries, follow-ups and updates.
+"""
 
 from collections.abc import Collection, Sequence, Set
 from dataclasses import replace
@@ -51,7 +55,10 @@ class _Standing(NamedTuple):
 
 
 def attempts_of(view: JobView) -> list[GoalView]:
-    """Return a job's own goals, and those of earlier jobs that it carries onto the user's branch."""
+    """Return a view of each goal of one job, with the status that the goal has in that job.
+
+    The list includes the goals of earlier jobs that this job rebases onto the user's branch.
+    """
     job = view.job
     of_unit: dict[str, list[TaskView]] = {}
     for task in view.tasks:
@@ -75,7 +82,7 @@ def attempts_of(view: JobView) -> list[GoalView]:
 
 
 def uncarried_goals(view: JobView) -> dict[str, GoalView]:
-    """Return the goals of earlier jobs that a running job has yet to carry, by id."""
+    """Return, by id, the goals of earlier jobs that a running job has yet to rebase."""
     if view.job.ends_as is not None:
         return {}
     waiting = GoalView("", view, GoalStatus.WAITING, "waits to be updated for your branch", is_open=True)
@@ -88,9 +95,11 @@ def uncarried_goals(view: JobView) -> dict[str, GoalView]:
 
 
 def supersedes(later: GoalView, earlier: GoalView) -> bool:
-    """Return whether the later part of a goal decides its status.
+    """Return whether a goal shows the status of its `later` attempt, and not the `earlier` one's.
 
-    Carrying a goal successfully does not replace the status of a stopped follow-up.
+    It does, unless `later` has only rebased the goal, with success. Such a rebase replaces the status of a
+    failed rebase, but not that of a stopped follow-up. It replaces that of a successful attempt only if an
+    agent had to adapt the work.
     """
     if not (later.is_carried and later.has_succeeded):
         return True
@@ -285,7 +294,10 @@ def _follows_earlier_job(author: TaskView) -> bool:
 
 
 def describe_size(goal: GoalView, paths: Set[str], all_authors: Sequence[TaskView]) -> str:
-    """Return the detail of a ready goal, with the files and findings of all its jobs."""
+    """Return the text after "ready" in a goal's row, such as `3 files` or `with weakened tests`.
+
+    `paths` and `all_authors` are the changed files and the authors' tasks of all jobs of the goal.
+    """
     findings = _describe_findings(all_authors)
     if findings and not _describe_findings(goal.authors):
         return f"{findings} in an earlier job"  # a follow-up may have restored the tests

@@ -1,4 +1,8 @@
-"""The part of a job's cost that further turns and expired caches have caused, and how to lower it."""
+"""Computes the part of a job's cost that could be avoided, and advises how.
+
+That part is the agents' further turns, as after a conflict or a failed check, and the prompt caches that
+expired while agents waited.
+"""
 
 from collections.abc import Collection
 
@@ -22,7 +26,10 @@ _CLAUDE_CACHE_REMEDY = f'{_CACHE_REMEDY}, or set "promptCacheTtl": "1h" in Claud
 
 
 def further_turns_usd(costs: TurnCosts) -> float:
-    """Return the cost of further turns without their expired caches, so that the two can be added."""
+    """Return the dollars spent on further turns of agents, as after conflicts or failed checks.
+
+    The cost of expired prompt caches is left out, so that `expired_caches_usd` can be added.
+    """
     return sum(_cost_if_cached(costs, reason) for reason in _TURN_REMEDIES) / NANO
 
 
@@ -31,7 +38,11 @@ def expired_caches_usd(costs: TurnCosts) -> float:
 
 
 def avoidable_line(costs: TurnCosts, total_usd: float, roles: Collection[str] = ()) -> str:
-    """Describe the avoidable cost, with the remedy for its largest part; empty unless it is much."""
+    """Describe what further turns and expired prompt caches have cost, with one remedy.
+
+    The remedy is for the largest part. The line is empty if the cost is below `MUCH_USD`, or below
+    `MUCH_SHARE` of `total_usd`.
+    """
     turns = further_turns_usd(costs)
     caches = expired_caches_usd(costs)
     if turns + caches < max(MUCH_USD, MUCH_SHARE * total_usd):

@@ -1,4 +1,7 @@
-"""A campaign, as every front end shows it: the count, its cost, the forecast, and what resists."""
+"""A campaign, as every front end shows it.
+
+The view has the count of problems, their cost, a forecast, and the problems that tasks have failed to fix.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -71,7 +74,7 @@ class CampaignView:
 
     @property
     def is_counted(self) -> bool:
-        """Whether the finder has answered. Until then `start` and `left` mean nothing."""
+        """Whether the finder has counted the problems yet. Until then, ignore `start` and `left`."""
         return bool(self.curve)
 
     @property
@@ -81,12 +84,15 @@ class CampaignView:
 
     @property
     def silenced_count(self) -> int:
-        """The number of silenced places, including those that a large change only counts."""
+        """The number of places in which landed changes hide problems instead of fixing them.
+
+        That includes the places that the findings of a large change count, but do not list.
+        """
         return count_silenced(silenced.finding for silenced in self.silenced)
 
     @property
     def silenced_label(self) -> str:
-        """The words for those places, which show whether any is only suspected."""
+        """`silenced`, or `possibly silenced` if some hidden problems are only suspected."""
         return silenced_label(silenced.finding for silenced in self.silenced)
 
 

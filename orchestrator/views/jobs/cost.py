@@ -1,4 +1,4 @@
-"""Describes what jobs and their model calls have cost. `schemas/job/cost.py` decides that."""
+"""Puts the cost of jobs and model calls into words. `schemas/job/cost.py` computes that cost."""
 
 from collections.abc import Iterable
 
@@ -15,7 +15,7 @@ def total_usd(views: Iterable[JobView]) -> float:
 
 
 def total_seconds(views: Iterable[JobView], now: int) -> float:
-    """Return the time in which at least one of some jobs was open. `now` is in milliseconds."""
+    """Return the seconds in which at least one of the jobs was open. `now` is in milliseconds."""
     total = 0.0
     counted_until = 0.0
     for view in sorted(views, key=lambda view: view.job.submitted_at):
@@ -27,7 +27,11 @@ def total_seconds(views: Iterable[JobView], now: int) -> float:
 
 
 def budget_parts(job: JobState) -> list[CapUse | str]:
-    """Describe the spent part of a job's budget, and the calls left open; empty if it has none."""
+    """Return phrases on how much of its budget a job has spent; none if it has no budget.
+
+    Further phrases name the cost that is only assumed, as for model calls that were unfinished when the job
+    ended.
+    """
     if job.spec is None or not has_ledger(job):
         return []
     ledger = job.ledger

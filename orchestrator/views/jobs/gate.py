@@ -1,4 +1,4 @@
-"""Reads the gate of a job's workspace, for views of the job."""
+"""Reads the queue and the running checks of a workspace's gate, and puts them into words."""
 
 from collections.abc import Sequence
 
@@ -29,7 +29,7 @@ async def read_workspace(workspaces: Workspaces, job: JobState) -> WorkspaceView
 
 
 def queue_places(gate: GateState | None) -> dict[str, str]:
-    """Return what each queued task waits for, by its id."""
+    """Map the id of each task in the gate's queue to a phrase such as `2 of 3 at the gate`."""
     if gate is None:
         return {}
     checked = {task for run in gate.running for task in run.tasks}
@@ -41,7 +41,10 @@ def queue_places(gate: GateState | None) -> dict[str, str]:
 
 
 def distinct_runs(gate: GateState | None) -> list[RunningCheck]:
-    """Return the first run on each set of changes. Their old tests may run beside it."""
+    """Return the gate's running checks, but only the first one for each set of tasks.
+
+    The same changes may have a second run beside it, with their old tests.
+    """
     first: dict[tuple[str, ...], RunningCheck] = {}
     for run in gate.running if gate else ():
         first.setdefault(run.tasks, run)
@@ -49,9 +52,10 @@ def distinct_runs(gate: GateState | None) -> list[RunningCheck]:
 
 
 def with_usual_time(gate: GateState, job: JobState) -> GateState:
-    """Return a gate whose usual time is that of its latest pass, or else the preflight's estimate.
+    """Return the gate with `usual_seconds` set to the duration of its latest passing run.
 
-    The fold's own value is the longest time, which stays high after a suite was split or runners have joined.
+    Before the first pass, the estimate of the job's preflight is used. The stored value is the longest
+    duration so far, which stays high after a test suite was split or runners have joined.
     """
     preflight = preflight_of(job)
     estimate = preflight.split_scratch_seconds if preflight is not None and preflight.passed else 0.0

@@ -1,4 +1,6 @@
-"""A goal, as every front end shows it. Reviews, merges and checks are statuses of a goal.
+"""A goal, as every front end shows it.
+
+Reviews, merges and checks get no rows of their own: they appear as the status of their goal.
 
 In a job on files, each file is a goal. `results.result_goals.follow_goals` builds the goals of a result, and
 `public_states` translates their statuses into the names that programs rely on.
@@ -38,7 +40,7 @@ _FURTHER_TURNS = {
 
 
 class GoalStatus(StrEnum):
-    """The status of a goal, in the word that people are shown. A short list shows the first ones."""
+    """The status of a goal, as the word that people see. The most urgent status comes first."""
 
     NEEDS_YOU = "needs you"
     """It waits for an answer or a decision."""
@@ -140,11 +142,15 @@ class GoalView:
         return replace(self, status=status, detail=detail, is_cause=False)
 
     def with_tasks_of(self, job_ids: Set[str]) -> GoalView:
-        """Return the goal with the cost and the turns of only these jobs."""
+        """Return a copy of the goal whose cost and turns count only the tasks of these jobs."""
         return replace(self, paid_tasks=[task for task in self.paid_tasks if task.job.job_id in job_ids])
 
     def with_moves(self, moves: Sequence[tuple[str, str]]) -> GoalView:
-        """Count each moved file once, if the goal is ready and its detail begins with a count of files."""
+        """Return a copy of the goal whose `detail`, such as `3 files`, counts a moved file once.
+
+        `moves` has the old and the new path of each moved file. Only a ready goal whose detail begins with a
+        count of files is changed.
+        """
         own_moves = [move for move in moves if self.paths >= set(move)]
         old_count = counted(len(self.paths), "file")
         if not own_moves or self.status is not GoalStatus.READY or not self.detail.startswith(old_count):
@@ -156,7 +162,7 @@ class GoalView:
 
     @property
     def label(self) -> str:
-        """The status in a word or two. Every page and every table shows this one."""
+        """The word for the goal's status on every page and in every table, or `incomplete`."""
         return INCOMPLETE if self.is_incomplete else self.status.value
 
     @property
@@ -171,7 +177,7 @@ class GoalView:
 
     @property
     def phrase(self) -> str:
-        """The `reason`, after a note on a pending message or a missing part."""
+        """The goal's status and detail, after `message pending` or `incomplete` if those apply."""
         notes = [MESSAGE_PENDING] if self.pending_messages else []
         if self.status is not GoalStatus.READY and self.is_incomplete:
             notes.append(INCOMPLETE)
@@ -179,7 +185,10 @@ class GoalView:
 
     @property
     def short_phrase(self) -> str:
-        """The `phrase`, or only the size of a ready goal, for a row that has a sign for the status."""
+        """The goal's `phrase`, without the word "ready", for a row whose icon shows the status.
+
+        For a ready goal that is only its detail, such as `2 files`.
+        """
         if self.status is not GoalStatus.READY or self.pending_messages:
             return self.phrase
         return f"{INCOMPLETE}, {self.detail}" if self.is_incomplete else self.detail
@@ -199,7 +208,7 @@ class GoalView:
 
     @property
     def urgency(self) -> tuple[int, bool]:
-        """Sorts the goals that matter most to the front."""
+        """A sort key that puts the most urgent goals first: by status, then incomplete ones."""
         return _URGENCY[self.status], not self.is_incomplete
 
     @property
@@ -227,7 +236,10 @@ class GoalView:
 
     @property
     def is_unfinished(self) -> bool:
-        """Whether the goal waits for the user to continue it, or to drop it. That takes a task."""
+        """Whether the goal has failed or was stopped, so that the user has to retry or drop it.
+
+        This is false for a goal that never got a task.
+        """
         return bool(self.authors) and self.status.is_stopped and not self.has_succeeded
 
     @property
@@ -236,7 +248,11 @@ class GoalView:
 
     @property
     def drop_id(self) -> str:
-        """The id for `convoy undo`: the goal's, or the job's for a stopped follow-up or an unstarted goal."""
+        """The id to give to `convoy undo` to drop the goal; usually the goal's own id.
+
+        It is the job's id if the goal never got a task, or if only a follow-up that has stopped without a
+        change is to be dropped.
+        """
         is_unstarted = not self.goal_id and has_unstarted_goals(self.job)
         if is_unstarted or (self.earlier and is_fruitless_follow_up(self.job)):
             return self.job.job_id
@@ -261,28 +277,34 @@ class GoalView:
 
     @property
     def goal_id(self) -> str:
-        """The id that is printed, and that stays the same in later jobs; empty if there is no task yet."""
+        """The goal's id, which stays the same in later jobs; empty until the goal has a task."""
         return self.authors[0].state.task.goal_id if self.authors else ""
 
     @property
     def task_id(self) -> str:
-        """The goal's task in `job`; empty if there is none yet."""
+        """The id of the goal's first task in `job`; empty until the goal has a task."""
         return self.authors[0].state.task.task_id if self.authors else ""
 
     @property
     def task(self) -> TaskState:
-        """The task that a user's action is for: that of the first author which is not done."""
+        """The task that a stop or a retry of the goal acts on.
+
+        That is the first of `authors` that is not done, or the first one if all are done.
+        """
         states = [author.state for author in self.authors]
         return next((state for state in states if state.status is not TaskStatus.DONE), states[0])
 
     @property
     def kept_authors(self) -> list[TaskView]:
-        """Its authors in all of `jobs`, except those whose changes were undone."""
+        """The tasks that have edited for the goal in any job, except those that were undone."""
         return [task for task in self.all_authors if task.undone_status != UNDONE]
 
     @property
     def who(self) -> AgentChoice:
-        """Its agent, with the model that is really called and the effort. `str` gives them in one line."""
+        """The agent, model and effort that work on the goal. `str` gives them in one line.
+
+        Once the agent has called a model, this has the model that was really called.
+        """
         tasks = (task for task in (*self.authors, *self.helpers) if task.state.task.role == self.role)
         return next((task.who for task in tasks), self.planned or AgentChoice(agent=self.role))
 
@@ -293,19 +315,22 @@ class GoalView:
 
     @property
     def is_carried(self) -> bool:
-        """Whether its tasks only carry earlier work onto the user's branch."""
+        """Whether the goal's task in `job` only rebases earlier work onto the user's branch."""
         return bool(self.authors) and self.authors[0].state.task.carried is not None
 
     @property
     def landed_in(self) -> str:
-        """The id of the goal whose change has all of this goal's work; empty if there is none."""
+        """The id of another goal whose change includes all of this goal's work; else empty.
+
+        That happens to goals that only work together, and so land as one change.
+        """
         if self.authors and self.status is GoalStatus.DONE:
             return self.authors[0].state.joint.landed_in
         return ""
 
     @property
     def report(self) -> AgentReport | None:
-        """What its agents have reported, also in earlier jobs; None if they have reported nothing."""
+        """The reports of the goal's agents, joined across all jobs; None if there is no report."""
         tasks = (author.state.task for author in self.authors)
         latest = {task.goal_id: task.report for task in tasks}  # a later task continues the report
         if reports := list(filter(None, latest.values())):
@@ -319,12 +344,12 @@ class GoalView:
 
     @property
     def pending_messages(self) -> tuple[UserMessage, ...]:
-        """The user's messages that its agent has yet to read, oldest first."""
+        """The user's messages that the goal's agent has yet to read, oldest first."""
         return tuple(message for task in self.authors for message in task.pending_messages)
 
     @property
     def blocker(self) -> str:
-        """The words of its agent, if that can't go on without the user."""
+        """The agent's explanation of why it can't go on without the user; empty if it can."""
         return next((task.state.blocker for task in self.authors if task.question), "")
 
     @property
@@ -333,7 +358,7 @@ class GoalView:
 
 
 def most_urgent(goals: Sequence[GoalView], count: int) -> Sequence[GoalView]:
-    """Return all goals in their order if there are at most `count`, or else the most urgent ones."""
+    """Return the `count` most urgent goals. If there are no more than that, their order is kept."""
     if len(goals) <= count:
         return goals
     return sorted(goals, key=lambda goal: goal.urgency)[:count]
@@ -345,9 +370,10 @@ def count_labels(goals: Sequence[GoalView]) -> Counter[str]:
 
 
 def progress(goals: Sequence[GoalView], *, for_programs: bool = False) -> str:
-    """Count goals, such as `2 of 5 ready, 1 applied`. Every front end counts by this function.
+    """Return a count of goals by status, such as `2 of 5 ready, 1 applied`, for every front end.
 
-    Next to `ready`, people take `done` for a later status, so only programs get that name there.
+    People read `done` next to `ready` as a later status. So such goals are counted as `needed no change`,
+    unless `for_programs` is set.
     """
     statuses = {goal.goal_id: goal.status for goal in goals if goal.goal_id}
     counts = Counter(statuses.get(goal.landed_in, goal.status) for goal in goals)

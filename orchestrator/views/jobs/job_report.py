@@ -106,7 +106,7 @@ class JobReport:
 
     @property
     def requests(self) -> frozenset[str]:
-        """A name for each thing that waits for a person: a question, a vote, a conflict, or the pilot."""
+        """A key for each question, vote, conflict or pilot that waits for a person."""
         has_pilot = self.campaign is not None and self.campaign.pilot is Pilot.WAITING
         pilot_keys = [f"pilot {self.job_id}"] if has_pilot else []
         return frozenset(
@@ -121,7 +121,11 @@ class JobReport:
 
 @dataclass(frozen=True, slots=True)
 class JobEvent:
-    """A change of one goal, or of a job's status, requests or count of problems. `str` gives one line."""
+    """An event of a watched job. `str` gives it as one line.
+
+    Either one goal has changed, or the plan, or the job's status, its requests to a person, or its count of
+    problems.
+    """
 
     job: JobReport
     goal: GoalReport | None = None
@@ -148,7 +152,10 @@ class JobEvent:
 def report_of(
     view: JobView, now: int, next_step: NextStep | None = None, inbox: BranchInbox | None = None
 ) -> JobReport:
-    """Return the report of a job. `now` is in milliseconds since the epoch, and `inbox` is its result."""
+    """Convert a job's view into the `JobReport` that programs get.
+
+    `now` is in milliseconds since the epoch. `inbox` is the result that the job is part of, if known.
+    """
     job = view.job
     undo_status = view.undone.status if view.undone else ""
     return JobReport(

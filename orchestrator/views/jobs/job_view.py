@@ -71,7 +71,10 @@ class JobView:
 
     @property
     def status(self) -> str:
-        """The status that people are shown. An undo replaces that of a job that has ended."""
+        """The job's status for people, such as `queued`, `succeeded` or `waiting for CI`.
+
+        An ended job is `dropped` or `partly dropped` if `convoy undo` has taken back its changes.
+        """
         if self.undone and self.job.ended:
             return DROP_LABELS[self.undone.status]
         return "queued" if self.job.is_queued else status_with_ci(self.job, self.pull)
@@ -86,7 +89,7 @@ class JobView:
 
     @property
     def has_whole_history(self) -> bool:
-        """Whether the timeline has all facts of the job."""
+        """Whether `timeline` has read all records of the job from the `jobs` topic."""
         return self.timeline is not None and self.timeline.job.facts >= self.job.facts
 
     def elapsed_seconds(self, now: int) -> float:
@@ -110,7 +113,7 @@ class JobView:
 
     @property
     def published(self) -> Published | None:
-        """The latest publication; None if it had no changes, since then no branch is written."""
+        """The record of the job's latest write to its result branch; None if that had no commit."""
         published = self.job.published
         if published is not None and published.commits:
             return published
@@ -118,7 +121,10 @@ class JobView:
 
     @property
     def unit_counts(self) -> dict[str, int]:
-        """The goals or files by stage. For the fold, one that was given up has failed as well."""
+        """The number of the job's goals or files in each stage, by the stage's name.
+
+        The job's state stores a goal that was given up as failed. Here such goals are counted apart.
+        """
         job = self.job
         requested = {unit.unit_id for unit in requested_units(job)}
         withdrawn = {unit.unit_id for unit in own_units(job)} - requested
@@ -146,17 +152,17 @@ class JobView:
 
     @property
     def standstill(self) -> str:
-        """The reason to give if the job makes no progress."""
+        """A sentence on the most likely reason why the job makes no progress."""
         return standstill(self.job, self.observed)
 
     @property
     def troubles(self) -> list[RoleTrouble]:
-        """The causes that delay tasks, or made them fail."""
+        """The errors that delay the job's tasks or made them fail, grouped by role and cause."""
         return group_troubles(self.job.tasks.values())
 
     @property
     def conflicts(self) -> dict[str, Strategy]:
-        """The strategy that is resolving each open conflict, by the subject of its task."""
+        """The strategy that is resolving each open conflict, by its task's file or goal."""
         strategies = {}
         for state in self.job.tasks.values():
             if state.status is TaskStatus.MERGING and state.merge is not None:
@@ -180,7 +186,7 @@ class JobView:
 
     @property
     def files_changed(self) -> dict[str, set[str]]:
-        """The files that the authors of each role have changed, without those that were taken back."""
+        """The paths that the job has changed, by the authors' role, without reverted files."""
         taken_back = self._taken_back()
         by_role: dict[str, set[str]] = {}
         for task_id, state in self.job.tasks.items():
@@ -191,7 +197,7 @@ class JobView:
 
     @property
     def worked(self) -> dict[str, Worked]:
-        """The results of its coding agents, by task id."""
+        """The `Worked` record of each task in which a coding agent has ended a round, by task id."""
         states = self.job.tasks.items()
         return {task_id: state.result for task_id, state in states if isinstance(state.result, Worked)}
 
@@ -202,7 +208,7 @@ class JobView:
 
     @property
     def dropped_output(self) -> list[str]:
-        """The ignored folders and files that were taken for output, so that no draft holds them."""
+        """The git-ignored paths that agents wrote, and that were discarded as build output."""
         return list(dict.fromkeys(path for result in self.worked.values() for path in result.dropped_output))
 
     @property
@@ -217,19 +223,25 @@ class JobView:
 
     @property
     def overlaps(self) -> list[tuple[TaskState, Overlap]]:
-        """The concurrent work that its agents have undone knowingly. In old logs, also restored work."""
+        """Each concurrent change that an agent of the job has knowingly undone, with its task.
+
+        In old logs, the list also has changes that were overwritten and then restored.
+        """
         return [(state, overlap) for state in self.job.tasks.values() for overlap in state.overlaps]
 
     @property
     def weakened(self) -> list[tuple[TaskState, tuple[CheckFinding, ...]]]:
-        """The findings of each task whose edits were kept. A campaign names its silenced problems apart."""
+        """Each task whose kept edits weaken the check, with its findings, such as a weakened test.
+
+        For a campaign, only weakened tests count. `CampaignView.silenced` lists the problems that it hides.
+        """
         is_campaign = self.job.spec and self.job.spec.until
         found = ((one, one.weakened_tests if is_campaign else one.weakened) for one in self._not_taken_back())
         return [(state, findings) for state, findings in found if findings]
 
     @property
     def changed_tests(self) -> list[str]:
-        """The tests that were adapted to the code. They are not findings."""
+        """The names of the tests that agents adapted to their code, without weakening them."""
         return list(dict.fromkeys(name for state in self._not_taken_back() for name in state.changed_tests))
 
     def _taken_back(self) -> dict[str, set[str]]:
@@ -270,7 +282,7 @@ class JobView:
 
     @property
     def ci_note(self) -> str:
-        """The checks that judge the published work, if CI is the last one."""
+        """A sentence on whether a local check ran before CI; empty unless CI is the last check."""
         if self.job.spec is None or self.published is None or not asks_for_ci(self.job):
             return ""
         if self.job.spec.check:
@@ -320,7 +332,11 @@ async def read_job_view(fleet: Fleet, job: JobState, timeline: Timeline | None =
 
 
 def view_with_changes(job: JobState, changes: Sequence[Change], restored: Collection[int] = ()) -> JobView:
-    """Return a job with what the changes of its workspace tell of it."""
+    """Return a view of a job with the undos and the meetings in its workspace's `changes`.
+
+    A meeting is a function that two sides have changed without seeing each other's version. `restored` has
+    the numbers of the changes that were dropped and then restored.
+    """
     kept = changes
     if job.spec and job.spec.pull_request:
         # An update takes back a merge with meetings at once, and shows those functions to their agents.
@@ -331,7 +347,10 @@ def view_with_changes(job: JobState, changes: Sequence[Change], restored: Collec
 
 
 async def read_job_views(fleet: Fleet, jobs: Sequence[JobState]) -> list[JobView]:
-    """Return views for a list of jobs. They show what was undone, but not what agents are doing."""
+    """Return a view of each job, with its undos and its pull request, for a list of jobs.
+
+    Unlike `read_job_view`, this does not read the gate or what the agents are doing.
+    """
     by_workspace: dict[str, list[JobState]] = {}
     for job in jobs:
         may_be_rescued = job.status is not JobStatus.SUCCEEDED

@@ -46,7 +46,10 @@ class PlanView:
 
     @property
     def order(self) -> list[str]:
-        """Sentences on the steps that run at once, the longest chain and the sets. One step needs none."""
+        """Sentences on the order of the plan's steps; none if it has only one step.
+
+        They name the steps that run at once, the longest chain, and the steps that are checked together.
+        """
         if sum(map(len, self.stages)) < 2:
             return []
         limit = f" ({self.parallel} at a time)" if 0 < self.parallel < max(map(len, self.stages)) else ""
@@ -67,7 +70,11 @@ class PlanView:
 
 
 def has_plan(job: JobState) -> bool:
-    """Return whether a job's tasks are the steps of one request: a planner's, or those of a `contract`."""
+    """Return whether a job's tasks are shown as the steps of a plan.
+
+    They are if a planner splits the job's goal, or if the job file has a `contract`, which is a text that all
+    steps get.
+    """
     if job.spec is None or job.spec.setup:
         return False
     is_from_file = job.spec.contract and job.spec.outline != UNLISTED and not job.purpose.is_continuation

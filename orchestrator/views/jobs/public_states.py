@@ -1,6 +1,7 @@
 """Translates the status of a goal into the names that the manual promises to programs.
 
-JSON and events have `ResultState`, and the Python client has `GoalState`. No view decides by them.
+JSON and events have `ResultState`, and the Python client has `GoalState`. The views themselves use only
+`GoalStatus`.
 """
 
 from enum import StrEnum

@@ -34,7 +34,11 @@ class Attention:
 
     @property
     def is_stranded(self) -> bool:
-        """Whether the job has work left that no failed, asking or incomplete goal shows."""
+        """Whether the job needs a retry, although no goal of it is listed as needing the user.
+
+        A job that was cancelled or has succeeded never counts. Nor does one whose failed, asking or
+        incomplete goals already show the work that is left.
+        """
         is_on_purpose = self.job.status in (JobStatus.CANCELLED, JobStatus.SUCCEEDED)
         is_listed = bool(self.left) and all(goal.is_incomplete and goal.awaits_apply for goal in self.left)
         return self.can_retry and not (is_on_purpose or is_listed or self.failed or self.questions)
@@ -50,7 +54,10 @@ class Attention:
 
 
 def find_attention(job: JobState, result: BranchResult | None, continued: Collection[str]) -> Attention:
-    """Return what waits in a job. `continued` has the ids of the jobs that were retried."""
+    """Return the questions, votes, conflicts and failed goals of a job that wait for a person.
+
+    `result` is the result that the job is part of. `continued` has the ids of the jobs that were retried.
+    """
     left = result.list_left(job) if result else []
     is_settled = result is not None and result.is_settled(job)
     is_retried = job.job_id in continued

@@ -29,7 +29,7 @@ class Side(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class LoadedConflict:
-    """A conflict with all that its resolution needs."""
+    """A conflict with its proposal, the files of both sides, and git's attempt to merge them."""
 
     conflict: OpenConflict
     proposed: Proposed
@@ -81,7 +81,10 @@ def mark_sides(sides: Sides) -> bytes:
 
 
 def checked_merge(sides: MergeSides) -> MergedTree:
-    """Return git's merge, in which a file that a merge task refuses clashes, too."""
+    """Merge both sides with git, and count a file as clashing if a merge task would refuse it.
+
+    So a file that git merges cleanly still clashes if `objections` finds a fault in the merged content.
+    """
     merged = sides.merge()
     refused = {
         file.path: Clash(file.path, "; ".join(against), file.sides, merged.files[file.path].mode)
@@ -110,7 +113,10 @@ async def _latest_proposal(log: LogReader, conflict: OpenConflict) -> ProposalRe
 
 
 def purpose_of(opened: LoadedConflict) -> str:
-    """Return a proposal's summary in one line, or else its goal: many coding agents report none."""
+    """Return one line on what the conflicting proposal is for.
+
+    That is the first line of its summary, or else the title of its goal: many coding agents write no summary.
+    """
     return opened.proposed.summary.partition("\n")[0] or title_of(opened.proposed.terms.goal)
 
 

@@ -17,7 +17,7 @@ from codeconvoy.workers.runtime.projection.workspace_layout import is_conflict, 
 
 @dataclass(frozen=True, slots=True)
 class OpenConflict:
-    """A proposal that waits for a person."""
+    """A proposal that conflicts with its workspace, and waits for a person to resolve that."""
 
     workspace: str
     job_id: str
@@ -59,7 +59,11 @@ async def open_conflicts(fleet: Fleet) -> Sequence[OpenConflict]:
 
 
 async def conflicts_without_job(fleet: Fleet) -> Sequence[OpenConflict]:
-    """Return the conflicts of commits that could not be taken in, and of rescued drafts."""
+    """Return the open conflicts that belong to no job.
+
+    They come from a person's commit that could not be merged into the workspace, or from
+    `convoy task rescue`.
+    """
     conflicts = []
     fields = fleet.projection(WORKSPACES)
     prefix = round_field("", "")[:-1]
@@ -101,10 +105,12 @@ def conflict_of(job: JobState, state: TaskState) -> OpenConflict:
 
 
 def find_conflict(conflicts: Sequence[OpenConflict], wanted: str | None) -> OpenConflict:
-    """Return the conflict of a file, or of a goal or task by the start of its id; for None, the user's.
+    """Return the one of `conflicts` that `wanted` names: a path, or the start of a goal's or task's id.
+
+    If `wanted` is None, return the only conflict that belongs to the current user or to nobody.
 
     Raises:
-        BadInput: there is none, or there are several.
+        BadInput: no conflict matches, or several do.
     """
     if wanted is None:
         conflicts = [conflict for conflict in conflicts if conflict.owner in ("", current_owner())]

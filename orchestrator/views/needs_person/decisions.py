@@ -49,7 +49,10 @@ def open_decisions(job: JobState) -> list[OpenDecision]:
 
 
 def decision_of(job: JobState, state: TaskState) -> OpenDecision:
-    """Return the open decision of an arbiter's task, or of an author's. Raise `BadInput` without one."""
+    """Return the split vote that waits for a person on a task, or raise `BadInput`.
+
+    `state` is the task that wrote the change, or the task of the arbiter, who decides the vote.
+    """
     task_id = state.task.task_id
     decisions = open_decisions(job)
     for decision in decisions:
@@ -67,7 +70,7 @@ def decision_of(job: JobState, state: TaskState) -> OpenDecision:
 
 
 def judged_author(job: JobState, state: TaskState) -> TaskState:
-    """Return the author whose work a task reviews or tests; any other task itself."""
+    """Return the task whose edits the task `state` reviews or tests; else `state` itself."""
     if state.author:
         return job.tasks[state.author]
     unit = job.units.get(state.unit)
@@ -78,13 +81,19 @@ def judged_author(job: JobState, state: TaskState) -> TaskState:
 
 
 def votes_on(job: JobState, state: TaskState) -> tuple[Ballot, ...]:
-    """Return all votes on an author's proposals, oldest first. For a voter: those it saw, and its own."""
+    """Return all reviewers' votes on the proposals of a task, oldest first.
+
+    If the task is itself a review, return the votes that it was shown, and then its own.
+    """
     if (work := state.task.review) is not None:
         return (*work.ballots, *ballots_of([state]))
     return ballots_of(voter for voter in job.tasks.values() if voter.author == state.task.task_id)
 
 
 def arbitrations_of(job: JobState, path: str, change: int) -> Sequence[Ballot]:
-    """Return people's votes on a file as of a change or later. Unlike agents' votes, they leave no event."""
+    """Return the votes that people have cast on the file `path`, at change `change` or later.
+
+    They are read from the job's tasks, since only the votes of agents are among the file's events.
+    """
     voters = (task for task in job.tasks.values() if task.task.role == PERSON and task.task.path == path)
     return ballots_of(voter for voter in voters if voter.change >= change)

@@ -61,7 +61,10 @@ def request_of_pilot(job: JobState) -> PersonRequest | None:
 
 
 def request_of_task(job: JobState, state: TaskState) -> PersonRequest | None:
-    """Return a task's request. A question counts even if the job does not wait for the answer."""
+    """Return the question, split vote or conflict that a task has for a person; else None.
+
+    An open question is returned even if the job does not wait for the answer.
+    """
     task = state.task
     address = {"job_id": job.job_id, "task_id": task.task_id}
     if (question := state.open_question) is not None:

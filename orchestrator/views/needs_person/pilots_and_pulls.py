@@ -12,7 +12,7 @@ from codeconvoy.workers.job_projection.protocol import Jobs
 
 @dataclass(frozen=True, slots=True)
 class WaitingPilot:
-    """A group whose pilot has ended."""
+    """A group whose first targets have ended, and whose other targets wait for the user's approval."""
 
     group: JobGroup
     held_targets: int
@@ -38,7 +38,7 @@ async def read_waiting_pilots(projection: Jobs) -> list[WaitingPilot]:
 
 
 async def read_waiting_pulls(projection: Jobs) -> list[WaitingPull]:
-    """Return them with the latest news first."""
+    """Return the open pull requests on which a user has to act, the last to change first."""
     records = (await projection.open_pull_requests()).values()
     statuses = {record.jobs[0].job_id: status_of(record) for record in records if record.link.number}
     jobs = await projection.load(

@@ -1,4 +1,4 @@
-"""Describes the jobs of a workspace for its pull request: the summary, the change, and the bookkeeping."""
+"""Writes the title and the Markdown description of a pull request from the jobs of its workspace."""
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -50,7 +50,7 @@ _OUTPUT_CHARS = 3_000
 
 @dataclass(frozen=True)
 class WorkspaceReport:
-    """The work that a pull request holds."""
+    """The jobs and changes of a workspace, from which its pull request's description is written."""
 
     jobs: Sequence[JobState]
     """The oldest first. The last one decides whether the pull request is a draft."""
@@ -65,7 +65,11 @@ class WorkspaceReport:
 
     @property
     def is_draft(self) -> bool:
-        """Whether the last job has not succeeded, or an earlier one has left work unfinished."""
+        """Whether the pull request should be a draft, since work is unfinished or unchecked.
+
+        That is so if the last job has not done its work, a goal is incomplete, or a follow-up has left an
+        earlier goal unfinished.
+        """
         last = self.jobs[-1]
         if not _has_done_its_work(last) or self.published.withheld:
             return True
@@ -82,7 +86,10 @@ class WorkspaceReport:
         return defuse(choose_title(self._proposed, plan, undone_at) or self.published.branch)
 
     def sections(self) -> dict[str, str]:
-        """Return the sections in their order. An empty one keeps its place for later."""
+        """Return the Markdown of each section of the description, by name and in order.
+
+        An empty section is included, so that it keeps its place if it gets a text later.
+        """
         return {
             "caveats": self._read_first(),
             "description": self._description(),

@@ -24,7 +24,10 @@ _WRAP = re.compile(r"(?<=\S)\n(?=[^\W\d]|[`(\"'])")
 
 
 class AuthorText(NamedTuple):
-    """The texts that one task has written, without those that it has inherited."""
+    """The title and description that one task's agent has proposed for the pull request.
+
+    A text is empty if the task has only inherited it from an earlier task of the goal.
+    """
 
     author: TaskView
     title: str
@@ -41,7 +44,10 @@ class ProposedGoal:
 
     @cached_property
     def texts(self) -> list[AuthorText]:
-        """The texts of the tasks whose work counts, the oldest first."""
+        """The title and description that each task of the goal has proposed, the oldest first.
+
+        Tasks that were undone, or that have stopped without a change, are left out.
+        """
         texts = []
         before = AgentReport()
         for author in self.goal.authors:
@@ -59,7 +65,11 @@ class ProposedGoal:
 
     @property
     def title(self) -> str:
-        """The title of a pull request with this goal alone. Like a commit, it follows the project's style."""
+        """The title for a pull request that has only this goal.
+
+        The agent's proposed title or first commit title is preferred to the goal's own, since it follows the
+        project's style.
+        """
         first = self.goal.authors[0].state.task
         if self._finder or first.path:  # the job's other tasks have the same goal
             return self.goal.title
@@ -72,11 +82,15 @@ class ProposedGoal:
 
     @property
     def is_by_script(self) -> bool:
-        """Whether a script has made all of its changes."""
+        """Whether a script, and no agent, has made all changes of the goal."""
         return bool(self.changes) and all(change.role == SCRIPT_AUTHOR for change in self.changes)
 
     def description(self, *, is_nested: bool) -> str:
-        """Return the latest description as Markdown, followed by the commits that it may not cover."""
+        """Return the goal's part of the pull request's description, as Markdown.
+
+        That is the latest description by its agents, followed by the titles of the commits that came later.
+        `is_nested` means that the text goes below a heading, as one of several goals.
+        """
         if self._finder:
             return f"This fixes problems that this command lists:\n\n{block(self._finder, MAX_TEXT_CHARS)}"
         if not self.texts:
@@ -110,9 +124,10 @@ class ProposedGoal:
 
 
 def choose_title(goals: Sequence[ProposedGoal], plan: str, undone_at: int) -> str:
-    """Return the title of a pull request; empty if no goal has work in it.
+    """Return the title of a pull request, such as `Add paging (and 2 more)`; empty without goals.
 
-    A title from a follow-up is for the whole pull request, so it covers the goals that were there then.
+    A title that an agent has proposed in a follow-up is for the whole pull request. It replaces the titles
+    of all goals that existed then, so only later goals count as "more".
 
     Args:
         goals: the oldest first.

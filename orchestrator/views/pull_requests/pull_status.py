@@ -1,4 +1,7 @@
-"""What a pull request waits for, in the words of every screen. It comes from the record, never the forge."""
+"""Describes what a pull request waits for, in the words that every screen uses.
+
+The status is built from the fleet's `PullRecord`. The forge is never asked.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -71,7 +74,7 @@ class PullStatus(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def further_lines(self) -> tuple[str, ...]:
-        """The lines that follow the phrase. They are not escaped."""
+        """The remarks, and the notes on comments that started no agent. They are not escaped."""
         return (*self.remarks, *self.not_followed)
 
     @property
@@ -87,14 +90,17 @@ class PullStatus(msgspec.Struct, frozen=True, kw_only=True):
         return verdict + ": ".join(filter(None, (_STAGES[self.stage], self.detail)))
 
     def describe(self, now: int) -> str:
-        """Return the phrase with the age of its report. It is not escaped."""
+        """Return a text such as `waits for CI (reported 2 min ago)`. It is not escaped."""
         if self.reported_at:
             return f"{self.phrase} (reported {ago(self.reported_at, now)})"
         return self.phrase
 
 
 def status_of(record: PullRecord, audience: Audience | None = None) -> PullStatus:
-    """Return the status of a pull request, by default for the user of this process."""
+    """Return the status of a pull request, from the fleet's record of it.
+
+    The commands that it advises are worded for `audience`, by default the user of this process.
+    """
     audience = audience or current_audience()
     report = record.report
     outcome = PullOutcome.of(report) or PullOutcome.WAITING_FOR_CI
@@ -139,7 +145,11 @@ def asks_for_ci(job: JobState) -> bool:
 
 
 def status_with_ci(job: JobState, record: PullRecord | None = None) -> str:
-    """Return a job's status for people. If CI is its last check, only a green record makes it a success."""
+    """Return a job's status for people, taking the CI of its pull request into account.
+
+    If CI is the last check, a job that has succeeded is shown as `succeeded` only once `record` is green.
+    Otherwise it has the pull request's outcome, such as `waiting for CI`, or `pushed` without a record.
+    """
     if job.status is not JobStatus.SUCCEEDED:
         return job.status
     is_part = record is not None and any(part.job_id == job.job_id for part in record.jobs)
@@ -152,7 +162,10 @@ def status_with_ci(job: JobState, record: PullRecord | None = None) -> str:
 
 
 def has_merged(record: PullRecord | None, jobs: Iterable[JobState]) -> bool:
-    """Return whether a pull request was merged with the work of these jobs. It lacks a failed push."""
+    """Return whether a pull request was merged, and had all work of these jobs by then.
+
+    This is false if one of the jobs is open, or has ended after the last successful push.
+    """
     if record is None or record.report.stage is not PullStage.MERGED:
         return False
     pushes = (job.ended_at for job in record.jobs if job.link and not job.link.problem)
@@ -171,7 +184,10 @@ async def read_job_pulls(projection: Jobs, jobs: Iterable[JobState]) -> Mapping[
 
 
 async def read_group_pulls(projection: Jobs, group: JobGroup) -> Mapping[str, PullRecord]:
-    """Return the pull requests of a group's targets, by URL. The record of a new one may lack that yet."""
+    """Return the records of the pull requests of a group's targets, by URL.
+
+    A new pull request is left out until its record has a URL.
+    """
     records = await projection.pull_requests({pull.workspace for pull in group.pulls})
     return {record.link.url: record for record in records.values() if record.link.url}
 

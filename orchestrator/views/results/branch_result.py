@@ -1,4 +1,7 @@
-"""The goals of one result, as its jobs, its workspaces and the user's branch show them. Pure."""
+"""Answers questions about the result of one branch: which goals are ready, applied or dropped. Pure.
+
+The answers come from the branch's jobs, their workspaces, and what git has shown of the user's branch.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -38,7 +41,7 @@ _DAY_MS = 24 * 3_600_000
 
 @dataclass(frozen=True, slots=True)
 class Drop:
-    """The changes that went when the user dropped a goal."""
+    """The changes that were taken out of a result when the user dropped a goal."""
 
     changes: Sequence[Change]
     is_reverted: bool
@@ -48,13 +51,20 @@ class Drop:
 
 
 def has_own_pull(job: JobState, workspace: WorkspaceView | None) -> bool:
-    """Return whether a job's work is in a pull request. A ticket's or a group's counts before it is open."""
+    """Return whether a job's work goes to a pull request.
+
+    That is so once its workspace has one. A job of a group or a ticket that asks for one counts before it is
+    opened.
+    """
     link = workspace.published.pull_request if workspace and workspace.published else None
     return bool(link and link.url) or bool(job.spec and job.spec.group and job.spec.pull_request)
 
 
 def names_workspace(job: JobState) -> bool:
-    """Return whether a job's user has named its workspace. A group and a set-up name theirs by themselves."""
+    """Return whether the user has chosen the name of a job's workspace.
+
+    The names that codeconvoy generates for a group's job or a setup job don't count.
+    """
     spec = job.spec
     if spec is None or spec.group or spec.setup or job.membership.chooses_workspace:
         return False
@@ -65,7 +75,10 @@ def names_workspace(job: JobState) -> bool:
 
 @dataclass(frozen=True)
 class BranchResult:
-    """The result of one branch at one moment. Its texts are not escaped."""
+    """The jobs, goals and workspaces for one branch of the user, at one moment.
+
+    Its texts are not escaped.
+    """
 
     repository: str
     branch: str
@@ -102,23 +115,31 @@ class BranchResult:
 
     @property
     def job(self) -> JobState:
-        """The latest job."""
+        """The latest job for the branch."""
         return self.views[-1].job
 
     @cached_property
     def present_workspace(self) -> str:
-        """The workspace of the latest job, unless an older job has moved the result on from there."""
+        """The name of the workspace that holds the branch's result now.
+
+        That is the latest job's workspace, or the newer one into which another job has since rebased the
+        pending work.
+        """
         name = self.job.spec.workspace if self.job.spec else ""
         return self.newest_workspace(name) if self.job.imported else name
 
     @cached_property
     def goals(self) -> Sequence[GoalView]:
-        """The goals that every front end lists and counts."""
+        """The goals that front ends list and count: `applied_earlier`, then `present_goals`."""
         return [*self.applied_earlier, *self.present_goals]
 
     @cached_property
     def present_goals(self) -> Sequence[GoalView]:
-        """The goals that are pending, and the others that have shared the present workspace."""
+        """The goals of the current result, without those that were settled in earlier results.
+
+        These are all goals that are still pending, all goals of the latest job or of `present_workspace`, and
+        the dropped goals that share a job with those or can be restored.
+        """
 
         def is_shown(goal: GoalView) -> bool:
             is_recent = goal.workspace == self.present_workspace or goal.jobs[-1] is self.job
@@ -143,7 +164,10 @@ class BranchResult:
 
     @cached_property
     def applied_earlier(self) -> list[GoalView]:
-        """The applied goals of the day before the latest job, once the present goals are applied too.
+        """The goals of earlier results that were applied, and are still listed.
+
+        They are listed only while nothing is pending and a present goal is applied, and only if their job was
+        active in the 24 hours before the latest job.
 
         Suppose that a user applies two goals, and then runs a third. Until that is applied, the count is
         about what `apply` will bring: "1 of 1 ready". Afterwards it is "3 of 3 applied".
@@ -160,7 +184,10 @@ class BranchResult:
 
     @property
     def presumptions(self) -> list[str]:
-        """A sentence for each goal that is presumed applied, in the latest workspace or the one before."""
+        """A sentence for each goal that counts as applied since a user's commit resembles it.
+
+        Only the goals of the result's workspace, and of the workspace before it, are named.
+        """
         if (ledger := self._workspace) is None:
             return []
         recent = (ledger.view.name, ledger.view.base.follows)
@@ -193,7 +220,7 @@ class BranchResult:
         return [goal for goal in own if goal.status.is_stuck or goal.awaits_rest]
 
     def is_settled(self, job: JobState) -> bool:
-        """Return whether a job has left work, and the user has continued or dropped all of that since."""
+        """Return whether a job ended with unfinished goals, all of which were retried or dropped."""
         if not job.ended or (job.spec and job.spec.until):
             return False
         return bool(job.job_id in self._retried_ids or unfinished_units(job)) and not self.list_left(job)
@@ -204,7 +231,12 @@ class BranchResult:
         return {job.spec.retry.job for job in jobs if job.spec}
 
     def status_since(self, job: JobState) -> JobStatus:
-        """Return the status of a job and all later ones: that of the first whose work is still missing."""
+        """Return one status for `job` and all later jobs of the branch together.
+
+        It is the status of the first of them that has ended without success, and whose goals were not retried
+        or dropped since. Without such a job it is `SUCCEEDED`, or the status of `job` if all goals were
+        dropped.
+        """
         for view in self.views:
             later = view.job
             if later.ended and later.submitted_at >= job.submitted_at and not self._has_made_up_for(later):
@@ -236,13 +268,17 @@ class BranchResult:
         return [*self.to_apply, *taken_back]
 
     def pull_workspace(self, job: JobState) -> str:
-        """Return the workspace of a job if its work has a pull request of its own; else empty."""
+        """Return the name of a job's workspace if its work goes to a pull request; else empty."""
         name = job.spec.workspace if job.spec else ""
         ledger = self.workspaces.get(name) if job.imported else None
         return name if has_own_pull(job, ledger.view if ledger else None) else ""
 
     def separate_workspace(self, job: JobState) -> str:
-        """Return the workspace of a job if its work is applied only by id; else empty."""
+        """Return the name of a job's workspace if a plain `convoy apply` leaves it out; else empty.
+
+        It does so if the user has named the workspace, or if the workspace has a pull request. Such work is
+        applied only with `convoy apply JOB`.
+        """
         name = job.spec.workspace if job.spec else ""
         return name if name in self._named_workspaces else self.pull_workspace(job)
 
@@ -253,7 +289,11 @@ class BranchResult:
         return {name for name, _ in jobs} - {name for name, job in jobs if not names_workspace(job)}
 
     def part_with(self, job: JobState) -> Self:
-        """Return the work that is applied with a job: that of its separate workspace, or else all other."""
+        """Return this result, narrowed to the goals and jobs that are applied together with `job`.
+
+        If the job has a `separate_workspace`, that is the work of this workspace. Otherwise it is all work
+        outside of separate workspaces.
+        """
         last = next((goal.jobs[-1] for goal in self.history if goal.jobs[0].job_id == job.job_id), job)
         name = self.separate_workspace(last)
         history = [goal for goal in self.history if self.separate_workspace(goal.jobs[-1]) == name]
@@ -266,19 +306,26 @@ class BranchResult:
         return replace(self, views=views, history=history)
 
     def seen_from(self, job: JobState) -> Self:
-        """Return only a job's own workspace if `apply` needs its id; otherwise the whole result."""
+        """Return the result to show beside a job.
+
+        If the job has a `separate_workspace`, only the work of that workspace is kept. Otherwise this is the
+        whole result.
+        """
         return self.part_with(job) if self.separate_workspace(job) else self
 
     @cached_property
     def main_part(self) -> Self:
-        """The work that `apply` brings without an id. If none is ready, it is the whole result."""
+        """This result, narrowed to the work that `convoy apply` merges without an id.
+
+        If no such work is ready, it is the whole result.
+        """
         ready = (goal.jobs[-1] for goal in self.to_apply)
         job = next((job for job in ready if not self.separate_workspace(job)), None)
         return self.part_with(job) if job else self
 
     @property
     def left_out(self) -> str:
-        """A sentence on the goals that `apply` brings only if they are named; empty if there are none."""
+        """A sentence on the ready goals that `convoy apply` merges only by id; empty if none."""
         if not (goals := [goal for goal in self.to_apply if self.separate_workspace(goal.jobs[-1])]):
             return ""
         titles = quoted_titles(goal.title for goal in goals)
@@ -289,9 +336,10 @@ class BranchResult:
 
     @cached_property
     def result_job(self) -> JobState:
-        """The job that stands for the result: the latest one that is open or has work to apply.
+        """The job whose id commands use for the whole result.
 
-        If there is none, it is the latest one in the present workspace.
+        That is the latest job that is open or has work to apply, or else the latest job in
+        `present_workspace`.
         """
         waiting = {goal.jobs[-1].job_id for goal in self._on_result_branch}
         jobs = [view.job for view in reversed(self.main_part.views)]
@@ -300,7 +348,11 @@ class BranchResult:
 
     @property
     def needs_id(self) -> bool:
-        """Whether a command without an id would miss `result_job`, as `apply` does a named workspace."""
+        """Whether advised commands have to include the id of `result_job`.
+
+        They do if this is not the user's result for the checked-out branch, or if the user has named that
+        job's workspace.
+        """
         is_named = self.separate_workspace(self.result_job) and not self.pull_workspace(self.result_job)
         return bool(is_named) or not self.is_current
 
@@ -319,7 +371,11 @@ class BranchResult:
 
     @property
     def holding_branches(self) -> list[str]:
-        """The branches with work to apply, or else the result branch. Each named workspace has its own."""
+        """The names of the result branches that have work to apply.
+
+        There can be several, since each named workspace has its own. If nothing is to be applied, this has
+        only `result_branch`, provided that it has commits or a job is open.
+        """
         names = dict.fromkeys(goal.workspace for goal in self.to_apply)
         branches = [self.workspaces[name].view.base.branch for name in names if name in self.workspaces]
         if branches:
@@ -339,7 +395,7 @@ class BranchResult:
 
     @cached_property
     def pulls(self) -> Sequence[PullStatus]:
-        """The pull requests that have not ended, and those of the goals that are shown."""
+        """The statuses of the branch's open pull requests, and of ended ones with a listed goal."""
         shown = {goal.workspace for goal in self.goals}
         statuses = {view.pull.workspace: view.pull_status for view in self.views if view.pull}
         return [
@@ -374,7 +430,11 @@ class BranchResult:
         return {task_id for task_id in job.tasks if self._last_job_ids.get(task_id, job.job_id) != job.job_id}
 
     def without_settled(self, job: JobState) -> JobState:
-        """Return a job in which a goal counts as dropped if it was rescued, or typed again in a later job."""
+        """Return a copy of a job in which stopped tasks that need no retry are marked as dropped.
+
+        A stopped task needs no retry if `convoy task rescue` has landed its draft, or if the user has typed
+        the same goal again in a later job.
+        """
         landed = {task_id for ledger in self.workspaces.values() for task_id in ledger.by_task}
         settled = {}
         for goal in self.history:
@@ -394,7 +454,10 @@ class BranchResult:
 
     @cached_property
     def refusal(self) -> ApplyRefused | None:
-        """The refusal of `convoy apply`, unless a job, a change or a commit of the user has come since."""
+        """The record of why `convoy apply` refused this result; None if that is outdated or absent.
+
+        A new job, a new change in the workspace, or a new commit on the user's branch outdates it.
+        """
         refusal = self.job.apply_refusal
         if refusal is None or refusal.head != self.head:
             return None
@@ -423,12 +486,16 @@ class BranchResult:
 
     @cached_property
     def to_update(self) -> Sequence[GoalView]:
-        """The goals that need an update: they conflict, fail the check, or are still to be carried."""
+        """The goals that need `convoy update`: they conflict, fail the check, or await a rebase."""
         return [goal for goal in self.to_apply if self._needs_update(goal)]
 
     @property
     def needs_sync(self) -> bool:
-        """Whether the result does not fit a branch that the fleet can't see, since the remote's differs."""
+        """Whether the user has to sync their branch with the remote before an update can help.
+
+        That is so if the result conflicts with the local branch or fails the check there, while the fleet
+        sees only the remote's branch, which differs.
+        """
         is_unfit = any(
             goal.has_conflict or goal.workspace == self._workspace_to_repair for goal in self.to_update
         )
@@ -449,7 +516,10 @@ class BranchResult:
         return goal.has_conflict or self.newest_workspace(goal.workspace) != goal.workspace
 
     def newest_workspace(self, name: str) -> str:
-        """Return the workspace into which the pending work of another one is carried, or else that one."""
+        """Return the last workspace in the chain of updates that have replaced workspace `name`.
+
+        If no update has replaced it, return `name`.
+        """
         for _ in self._successors:  # a bounded walk, since a forgotten workspace's name can be used again
             name = self._successors.get(name, name)
         return name
@@ -460,11 +530,14 @@ class BranchResult:
         return {view.base.follows: view.name for view in views if view.base.carried_by and view.base.follows}
 
     def has_left(self, name: str) -> bool:
-        """Return whether a newer workspace has replaced this one, and has received all its pending goals."""
+        """Return whether an update has replaced workspace `name`, and has moved all its pending goals."""
         return name in self._successors and all(goal.workspace != name for goal in self.to_apply)
 
     def find_goal(self, goal_id: str) -> GoalView | None:
-        """Return a goal, also by the id that it had before it was typed again in a later job."""
+        """Return the goal with this id; None if there is none.
+
+        A goal that the user has typed again in a later job is found by either of its ids.
+        """
         return self._goals_by_id.get(goal_id)
 
     @cached_property
@@ -473,7 +546,10 @@ class BranchResult:
         return {task.state.task.goal_id: goal for task, goal in authors}
 
     def list_actions(self, goal: GoalView) -> list[GoalAction]:
-        """Return what a user can do with a goal now. Every front end offers these, and no others."""
+        """Return which of stop, retry, drop and restore a user can do to a goal now.
+
+        Every front end offers these, and no others.
+        """
         if goal.status is GoalStatus.DROPPED and self.can_restore(goal):
             return ["restore"]
         can_drop = goal.status.is_pending and goal.drop_id and not goal.is_open
@@ -496,14 +572,20 @@ class BranchResult:
         return [change for change in changes if change.task_id in task_ids and not change.commit]
 
     def can_reorder(self, goal: GoalView) -> bool:
-        """Return whether an update gives a goal new commits. A pushed or named branch only grows."""
+        """Return whether an update may rebase a goal's result branch, and so rewrite its commits.
+
+        The branch of a pull request or of a named workspace only ever gets further commits.
+        """
         ledger = self.workspaces.get(goal.workspace)
         if ledger is None or ledger.view.has_pull_request:
             return False
         return is_replaceable(goal.jobs[-1], [view.job for view in self.views])
 
     def find_drop(self, goal: GoalView) -> Drop | None:
-        """Return the user's latest drop of a goal; None if it has kept changes, or never had any."""
+        """Return the changes that the user's last drop of a goal took out.
+
+        Return None if any change of the goal is still kept, or if the goal never had one.
+        """
         own = self.list_changes(goal)
         ledger = self.workspaces.get(goal.workspace)
         if ledger is None or any(map(ledger.kept_paths, own)) or not (dropped := ledger.last_dropped(own)):
@@ -523,7 +605,11 @@ class BranchResult:
         return drop is not None and not drop.obstacle
 
     def is_carried_from(self, name: str) -> bool:
-        """Return whether an update would find a change that becomes pending in this workspace."""
+        """Return whether `convoy update` would still rebase a change restored in workspace `name`.
+
+        It would not if the newest workspace only takes work from later workspaces than `name`, or if the
+        result branch of `name` was deleted.
+        """
         view = self.workspaces[self.newest_workspace(name)].view
         oldest = view.base.carries_from
         while view.name not in (name, oldest):

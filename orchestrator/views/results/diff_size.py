@@ -1,4 +1,4 @@
-"""Reads the diff of a result for the first line of its summary."""
+"""Measures the diff of a result, so that its summary can show `3 files, +40 −2`."""
 
 import asyncio
 from contextlib import suppress

@@ -1,4 +1,4 @@
-"""The one result of each branch and owner: its goals, and the step that comes next.
+"""Reads the result of each branch and owner, as a `BranchInbox`: its goals, and the user's next step.
 
 `convoy status`, `jobs`, `diff`, the review, the board and MCP all show this view.
 """
@@ -52,7 +52,7 @@ ENDED = "ended"
 
 
 class BranchInbox(BranchResult):
-    """A result with the step that comes next."""
+    """The result of one branch, with the command that the user should run next."""
 
     @cached_property
     def facts(self) -> ResultFacts:
@@ -67,9 +67,10 @@ class BranchInbox(BranchResult):
         return bool(self.next_step.command or self.to_apply or self.open_pulls)
 
     def facts_left_by(self, job: JobState) -> ResultFacts:
-        """Return the facts on the stopped work of one job.
+        """Return the facts from which `decide_step` advises how to continue one job's stopped work.
 
-        If that work is next, they are the result's own facts, and so give the same step.
+        If the result's own next step is about that job, its facts are returned, so that both give the same
+        advice.
         """
         if not job.ended:
             return facts_of_ended(job)
@@ -103,7 +104,7 @@ def by_job(inboxes: Sequence[BranchInbox]) -> Mapping[str, BranchInbox]:
 
 
 def lone_result(view: JobView, *, has_workers: bool = True) -> BranchInbox:
-    """Return a job as a result of its own, for a caller that has not read its branch."""
+    """Build a result from one job alone, without reading its workspace or the user's branch."""
     return BranchInbox(
         repository="",
         branch="",
@@ -117,12 +118,19 @@ def lone_result(view: JobView, *, has_workers: bool = True) -> BranchInbox:
 
 
 def goals_now(view: JobView, inbox: BranchInbox | None = None) -> list[GoalView]:
-    """Return the goals of a result that one job has worked on. A result omits those that never started."""
+    """Return the goals of one job, with their present status in the result `inbox`.
+
+    A result leaves out goals that never started. If it has none of this job, the job's own list is returned.
+    """
     return (inbox or lone_result(view)).goals_of_job(view.job.job_id) or attempts_of(view)
 
 
 def status_now(view: JobView, inbox: BranchInbox | None) -> str:
-    """Return a job's status for people. A retry, a drop or a stopped follow-up may have outdated it."""
+    """Return a job's status for people, in the light of the result that it is part of.
+
+    It is `ended` if the recorded status would mislead: the job had failed, but all its goals were retried or
+    dropped since, or it had succeeded, but a follow-up has stopped. An open job without workers is `paused`.
+    """
     job = view.job
     if inbox is None or not job.ended:
         return GoalStatus.PAUSED if inbox and not inbox.has_workers else view.status
@@ -137,7 +145,10 @@ def status_now(view: JobView, inbox: BranchInbox | None) -> str:
 async def read_with_results(
     fleet: Fleet, jobs: Sequence[JobState], families: Sequence[JobState]
 ) -> list[tuple[JobView, BranchInbox | None]]:
-    """Return the jobs of a list, each with its result. `families` also has the jobs that continue them."""
+    """Return a view of each of `jobs`, paired with the result that the job is part of, if any.
+
+    `families` must have `jobs` and their retries, follow-ups and updates. The results are built from those.
+    """
     results = await read_inboxes(fleet, families)
     known = {view.job.job_id: view for result in results for view in result.views if view.job.ended}
     others = await read_job_views(fleet, [job for job in jobs if job.job_id not in known])
@@ -158,7 +169,9 @@ async def read_inboxes(
     directory: Path | None = None,
     is_wanted: Callable[[bool, Sequence[str]], bool] = lambda is_current, job_ids: True,
 ) -> list[BranchInbox]:
-    """Return the results of the branches that some jobs work for. That of the first job comes first.
+    """Sort jobs by the branch and owner that they work for, and return a result for each.
+
+    The result with the latest job comes first.
 
     Args:
         fleet: the connected fleet.

@@ -80,14 +80,15 @@ class JobChanges:
 
     @property
     def undoes(self) -> Mapping[int, str]:
-        """The job that each change of `convoy undo` takes back, by the change's number."""
+        """For each change that `convoy undo` has made, by number, the id of the job that it reverts."""
         return {change.number: change.reverts for change in self.changes if is_undo(change)}
 
     @property
     def own(self) -> list[Change]:
-        """The changes of the jobs, with their rescued drafts and what `convoy undo` has made of them.
+        """The changes that `jobs` have made, with their rescued drafts and the reverts of `convoy undo`.
 
-        For a goal, the undoes are left out, since they may also be those of other goals.
+        If one `goal` is meant, only that goal's changes count. The reverts are then left out, since a revert
+        may also cover other goals.
         """
         if self.goal:
             names = {name for state in self.goal for name in (state.task.task_id, state.task.rescue_id)}
@@ -104,7 +105,7 @@ class JobChanges:
 
     @property
     def notes(self) -> list[str]:
-        """The reasons why the branch lacks a part of what the job was asked for."""
+        """Sentences on why the result branch lacks some of the job's work, such as a stopped goal."""
         job = self.latest
         short = self.latest.job_id[:SHORT_ID]
         if not job.ended:
@@ -123,14 +124,14 @@ class JobChanges:
 
     @property
     def awaits_choice(self) -> bool:
-        """Whether the files still have a dropped goal, or lack a restored one."""
+        """Whether a drop or a restore of a goal is recorded, but has not changed the files yet."""
         if self.workspace is None or (self.inbox and self.inbox.has_left(self.workspace.name)):
             return False
         return bool(ResultLedger(self.workspace, self.changes).unsettled)
 
     @property
     def not_carried(self) -> str:
-        """A phrase on the kept goals that are still in an older result; empty if there are none."""
+        """A phrase that names the goals which an update has failed to rebase; empty if none."""
         if has_work_left(self.latest):
             return describe_lacking(Step(self.latest), title_of)
         return ""
@@ -148,7 +149,7 @@ class JobChanges:
         return f"{note}: {step.command}" if step.command else note
 
     def unfinished_jobs(self) -> Iterator[JobState]:
-        """Yield the jobs that have not succeeded, unless later ones have taken over all that they left."""
+        """Yield those of `jobs` with unfinished work that no later job has taken over."""
         retried = {job.spec.retry.job for job in self.jobs if job.spec}
         latest = latest_tasks(self.jobs)
         for job in self.jobs:
@@ -184,10 +185,11 @@ class JobDiff:
 
 
 async def read_job_changes(fleet: Fleet, job: JobState, inbox: BranchInbox | None = None) -> JobChanges:
-    """Return the changes of a job. If it has none, and was retried in another workspace, those of the retry.
+    """Read the changes of a job, from the workspace that holds its work now.
 
-    If its work was carried onto the user's branch, they are the changes of the job that has done so.
-    `inbox` is the job's result, if the caller has read that already.
+    If an update has rebased the job's work, these are the changes of the update's job. If the job has no
+    changes and was retried in another workspace, they are those of the retry. `inbox` is the result that the
+    job is part of, if the caller has read that already.
 
     Raises:
         Unavailable: the projection is too far behind.
@@ -270,7 +272,7 @@ async def diff_of(
     with_undo_note: bool = True,
     context: int = CONTEXT_LINES,
 ) -> JobDiff:
-    """Do what `read_job_diff` does, for changes that are loaded already."""
+    """Return the diff of a job or a goal whose changes are loaded already, with notes for the user."""
     own = job_changes.own
     numbers = {change.number for change in own}
     undone = undone_by_path(job_changes.changes) if job_changes.goal else {}  # a job's undoes are its own
@@ -318,9 +320,11 @@ async def _read_changed(
 async def writer_of(
     fleet: Fleet, job_changes: JobChanges, paths: Sequence[str], old: int | None, new: int | None
 ) -> tuple[JobState, TaskState] | None:
-    """Return the agent that has added or removed a line of a job's diff, or else has last changed its file.
+    """Return the job and the task whose agent added or removed a line of a job's diff.
 
-    `paths` begins with the old one if the file was moved. `old` and `new` are the line's numbers.
+    If no agent did, return the one that changed the file last, or None without any. `paths` has the file's
+    path, or its old and new path if it was moved. `old` and `new` are the line's numbers before and after the
+    diff.
     """
     own = job_changes.own
     touched = {file.path for change in own for file in change.files}

@@ -1,4 +1,4 @@
-"""The next step for a user who looks at one job: that of its result, once the job has ended."""
+"""Reads the result that a job is part of, to advise the user's next command after that job."""
 
 import logging
 from dataclasses import replace
@@ -18,14 +18,15 @@ logger = logging.getLogger(__name__)
 
 
 async def read_ended_result(fleet: Fleet, job: JobState, directory: Path | None = None) -> BranchInbox | None:
-    """Return what `read_result` does, but None if the job is open."""
+    """Return the result that a job is part of; None if the job is open, or there is no result."""
     return await read_result(fleet, job, directory) if job.ended else None
 
 
 async def read_result(fleet: Fleet, job: JobState, directory: Path | None = None) -> BranchInbox | None:
-    """Return the result of a job; None if the job has no result, or that can't be read now.
+    """Return the result that a job is part of; None if there is none, or it can't be read now.
 
-    `directory` is where the user is. Without it, the commands of the result name their jobs.
+    `directory` is the user's working directory. Without it, the commands that the result advises include a
+    job's id.
     """
     try:
         inbox = await read_inbox_of(fleet, job, directory)
@@ -44,5 +45,8 @@ async def read_applied_goals(fleet: Fleet, job: JobState | None, directory: Path
 
 
 def step_of(view: JobView, inbox: BranchInbox | None, *, has_workers: bool = True) -> NextStep:
-    """Return the next step of a job's result. Without that, the job counts as a result of its own."""
+    """Return the user's next step for the result `inbox`, as seen from one of its jobs.
+
+    If `inbox` is None, the step is decided from that job alone.
+    """
     return (inbox or lone_result(view, has_workers=has_workers)).seen_from(view.job).next_step

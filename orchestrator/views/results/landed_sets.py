@@ -8,7 +8,7 @@ from codeconvoy.schemas.job.state import JobState, TaskState
 
 
 def list_parts(jobs: Iterable[JobState], goal_id: str) -> list[TaskState]:
-    """Return the tasks whose work has landed in a change of this goal."""
+    """Return the tasks of other goals whose edits have landed inside a change of goal `goal_id`."""
     return [state for job in jobs for state in job.tasks.values() if state.joint.landed_in == goal_id]
 
 

@@ -1,4 +1,4 @@
-"""Finds the work that an ended job has left behind."""
+"""Finds the unfinished goals, unpublished changes and drafts of a job that has ended."""
 
 import asyncio
 from collections.abc import Collection, Sequence
@@ -46,7 +46,11 @@ def has_work_left(job: JobState) -> bool:
 
 
 def finishing_job(job: JobState, jobs: Sequence[JobState]) -> JobState | None:
-    """Return the job that has succeeded with the last of an ended job's work; None if some may be left."""
+    """Return the job that has finished the remaining goals of the ended `job`, such as its retry.
+
+    That is `job` itself if it has succeeded and left nothing. Return None if some of its work may still be
+    unfinished.
+    """
     job = latest_retry(job, jobs)
     if job.status is JobStatus.SUCCEEDED and not has_work_left(job):
         return job
@@ -68,14 +72,17 @@ def finishing_job(job: JobState, jobs: Sequence[JobState]) -> JobState | None:
 
 
 def is_fruitless_follow_up(job: JobState) -> bool:
-    """Return whether a job has continued the goals of others, and has stopped without a change."""
+    """Return whether a job is a follow-up that has ended unfinished, without landing a change."""
     states = [state for state in job.tasks.values() if state.unit and state.task.carried is None]
     has_stopped = any(state.status.is_unfinished for state in states)
     return job.purpose.is_follow_up and job.ended and has_stopped and not job.tally.changes
 
 
 def has_unstarted_goals(job: JobState) -> bool:
-    """Return whether a job was cancelled, or has ended while carrying, before its new goals got tasks."""
+    """Return whether a job has ended before it created tasks for its new goals.
+
+    That counts only if the job was cancelled, or has ended while it rebased earlier goals.
+    """
     if job.spec is None or not job.ended or job.purpose.is_continuation or own_units(job):
         return False
     if job.status is JobStatus.CANCELLED and job.refusal is None:  # a refused job leaves nothing to continue
@@ -84,9 +91,10 @@ def has_unstarted_goals(job: JobState) -> bool:
 
 
 def facts_of_ended(job: JobState, continued: Collection[str] = ()) -> ResultFacts:
-    """Return what a job has left; nothing if it is open, or was refused.
+    """Return the facts about an ended job's unfinished work, from which `decide_step` advises.
 
-    `continued` has the ids of the tasks that later jobs have taken over. Their questions are settled.
+    They show no such work if the job is open, or was refused. `continued` has the ids of the tasks that later
+    jobs have taken over, whose questions no longer count.
     """
     facts = ResultFacts(stopped_job=job.job_id[:SHORT_ID])
     if not job.ended or job.spec is None or job.refusal is not None:
@@ -114,9 +122,10 @@ def may_have_draft(fleet: Fleet, state: TaskState) -> bool:
 
 
 async def draft_commands(fleet: Fleet, job: JobState) -> list[tuple[TaskState, str]]:
-    """Return the first tasks that have left edits in a draft, each with the command that gets them.
+    """Return up to `MAX_DRAFTS` stopped tasks that have a draft, each with a command to get it.
 
-    Only coding agents leave drafts. If those can't be read now, `convoy retry` still finds them later.
+    The command is `convoy task rescue` or `convoy task show --diff`. Only coding agents leave drafts. Drafts
+    that can't be read in time are left out, and `convoy retry` still finds them later.
     """
     stopped = [
         state

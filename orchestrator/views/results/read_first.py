@@ -1,4 +1,7 @@
-"""Lists what a reviewer has to know about a result, and ranks it. Pure: only recorded facts count."""
+"""Lists and ranks the points under "Read first" in a result's summary: warnings, caveats and notes.
+
+Pure: only recorded facts count.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -69,7 +72,7 @@ class PointKind(StrEnum):
 
     @property
     def is_state(self) -> bool:
-        """Whether the goal's state and report show the same."""
+        """Whether this kind of point only repeats the goal's status or report, such as `failed`."""
         waiting = (PointKind.BLOCKED, PointKind.QUESTION, PointKind.NEEDS_YOU, PointKind.IN_CONFLICT)
         ended = (PointKind.FAILED, PointKind.STOPPED, PointKind.INCOMPLETE, PointKind.DROPPED)
         return self in waiting or self in ended
@@ -90,7 +93,7 @@ _URGENCY = {kind: rank for rank, kind in enumerate(PointKind)}
 
 @dataclass(frozen=True, slots=True)
 class Point:
-    """One thing to know about a result. Its texts are not escaped."""
+    """One line under "Read first" in a summary: a warning, a caveat or a note. Its texts are not escaped."""
 
     kind: PointKind
     text: str
@@ -187,7 +190,10 @@ def _list_task_points(state: TaskState, goal: GoalView) -> Iterator[Point]:
 
 
 def list_change_points(view: JobView, by_task: Mapping[str, GoalView]) -> Iterator[Point]:
-    """Yield what a job's changes have done to tests and to others' work. Dropped goals don't count."""
+    """Yield a point wherever a job has weakened tests, hidden problems or overwritten others' work.
+
+    `by_task` maps task ids to their goals. Dropped goals don't count.
+    """
     own = ((task_id, by_task[task_id]) for task_id in view.job.tasks if task_id in by_task)
     goals = {task_id: goal for task_id, goal in own if goal.status is not GoalStatus.DROPPED}
     for state, findings in view.weakened:
@@ -210,7 +216,11 @@ def list_change_points(view: JobView, by_task: Mapping[str, GoalView]) -> Iterat
 
 
 def list_meeting_points(meetings: Iterable[Meeting], goals: Mapping[str, GoalView]) -> Iterator[Point]:
-    """Yield the shared functions that nobody has read. `goals` are those of the summary, by task id."""
+    """Yield a warning for each function that two sides have changed without seeing each other's edit.
+
+    `goals` maps task ids to the goals of the summary. Meetings of other goals, or with a dropped goal, are
+    left out.
+    """
     for meeting in meetings:
         goal = goals.get(meeting.task_id)
         other = goals.get(meeting.other_task_id)
@@ -227,7 +237,7 @@ def list_meeting_points(meetings: Iterable[Meeting], goals: Mapping[str, GoalVie
 
 
 def list_conflict_points(goals: Sequence[GoalView]) -> Iterator[Point]:
-    """Yield the files in which agents have resolved conflicts."""
+    """Yield a note for each file in which an agent has resolved a conflict or adapted its work."""
     landed = [[task.state for task in goal.paid_tasks if task.state.changed] for goal in goals]
     resolvers = Counter[str]()
     editors = Counter[str]()
@@ -247,7 +257,7 @@ def list_conflict_points(goals: Sequence[GoalView]) -> Iterator[Point]:
 
 
 def list_job_points(view: JobView) -> Iterator[Point]:
-    """Yield what a job could not read, do or keep."""
+    """Yield points for a job's warnings, the files that its agents lacked, and discarded output."""
     refused = {request for result in view.worked.values() for request in result.refused_requests}
     for warning in view.warnings:
         kind = PointKind.NETWORK if warning in refused else PointKind.WARNING
@@ -267,7 +277,10 @@ def list_job_points(view: JobView) -> Iterator[Point]:
 
 
 def list_verdict_points(views: Sequence[JobView], later: Sequence[JobView]) -> Iterator[Point]:
-    """Yield the verdicts on the jobs' plans, except for plans that these or `later` jobs have continued."""
+    """Yield what the planner of each job in `views` has concluded: missing parts, and remarks.
+
+    A plan is left out if a job in `views` or `later` has continued it.
+    """
     specs = (view.job.spec for view in (*views, *later))
     continued = {spec.retry.job for spec in specs if spec and spec.retry.plan}
     for view in views:
@@ -277,7 +290,10 @@ def list_verdict_points(views: Sequence[JobView], later: Sequence[JobView]) -> I
 
 
 def list_branch_points(view: JobView) -> Iterator[Point]:
-    """Yield what the last job of a workspace has kept off its branch."""
+    """Yield a point if the result branch lacks landed changes, or has not passed the check.
+
+    `view` is the last job of the branch's workspace.
+    """
     job = view.job
     if (published := job.published) is None:
         return

@@ -1,6 +1,7 @@
-"""Lets the user's clone see the results that a fleet has published on its remote.
+"""Reads the result branches that a fleet has pushed to a remote, for the user's clone of that remote.
 
-They are read from the mirror in the cache, so the clone gets no ref, and no object before `apply`.
+The branches are fetched into a mirror in codeconvoy's cache. So the clone gets no ref, and no git object
+before `convoy apply`.
 """
 
 import logging
@@ -25,7 +26,10 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class RemoteResults:
-    """A repository at a URL, as the user's clone of it and the mirror know it."""
+    """The result branches of a remote repository, read from its mirror in the cache.
+
+    `clone` is the user's clone of `url`.
+    """
 
     clone: Clone
     url: str
@@ -33,19 +37,25 @@ class RemoteResults:
 
     @classmethod
     def of(cls, repository: str, cache: Path) -> Self | None:
-        """Return None for a path, and if the user is in no clone of the URL."""
+        """Return the `RemoteResults` of the URL `repository`, with the user's clone of it.
+
+        Return None if `repository` is a local path, or if the user is in no clone of it.
+        """
         if (clone := find_clone(repository)) is None:
             return None
         return cls(clone, repository, cache)
 
     def fetch(self, workspaces: Sequence[WorkspaceView]) -> bool:
-        """Fetch if the mirror lacks a pending result. Return whether its branches can be relied on."""
+        """Fetch into the mirror if it lacks the unapplied commits of one of these workspaces.
+
+        Return False if the fetch has failed, or if there is no mirror.
+        """
         if (lacking := next(filter(self._lacks, workspaces), None)) is None:
             return mirror_of(self.url, self.cache).is_dir()
         return fetch_quietly(self.url, lacking.base.commit, self.cache)
 
     def tip(self, branch: str) -> str | None:
-        """Return the commit of a branch in the mirror, and make it readable through the clone."""
+        """Return the tip of a branch in the mirror, and let `clone.repo` read the mirror's objects."""
         mirror = mirror_of(self.url, self.cache)
         with suppress(BadInput):  # nothing was fetched yet
             tip = read_tip(Local(mirror), f"refs/heads/{branch}")
@@ -54,7 +64,10 @@ class RemoteResults:
         return None
 
     def divergence(self, ref: str) -> Divergence:
-        """Compare a branch of the remote, as it was last seen, with the local branch that stands for it."""
+        """Return how the user's local branch differs from the remote's branch `ref`.
+
+        Nothing is fetched: the remote's branch is taken as the clone or the mirror last saw it.
+        """
         if (branch := self.clone.branch_for(ref)) is None:
             return Divergence()
         name = ref.removeprefix("refs/heads/")
@@ -78,7 +91,10 @@ class RemoteResults:
 
 
 def fetch_quietly(url: str, ref: str, cache: Path) -> bool:
-    """Bring a mirror up to date, and return whether that has worked. A command that needs it reports why."""
+    """Fetch `url` into its mirror in the cache, and return whether that has worked.
+
+    A failure is only logged. A command that needs the mirror reports the cause itself.
+    """
     try:
         open_source(url, ref, cache)
     except (BadInput, Unavailable) as error:
@@ -90,9 +106,10 @@ def fetch_quietly(url: str, ref: str, cache: Path) -> bool:
 def read_result_tips(
     repo: pygit2.Repository, workspaces: Sequence[WorkspaceView], cache: Path
 ) -> dict[str, str | None]:
-    """Return the tip of each result that is on a clone's remote, by workspace, and let `repo` read it.
+    """Map the name of each workspace to the tip of its result branch on a remote.
 
-    None stands for a deleted branch. Unknown ones are left out, and so are those of pull requests.
+    `repo` is given access to the mirrors' objects, so that it can read those commits. A deleted branch has
+    the tip None. A workspace is left out if its tip is unknown, or if it has a pull request.
     """
     tips: dict[str, str | None] = {}
     for url in {view.base.repository for view in workspaces}:
@@ -104,7 +121,7 @@ def read_result_tips(
 
 
 def divergence_of(base: Base, cache: Path) -> Divergence:
-    """Return how the user's branch differs from the one that a workspace follows on the clone's remote."""
+    """Return how the user's local branch differs from the remote branch that `base` starts from."""
     if (results := RemoteResults.of(base.repository, cache)) is None:
         return Divergence()
     return results.divergence(base.ref)

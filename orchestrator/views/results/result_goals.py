@@ -42,7 +42,11 @@ def follow_goals(
     branch: str,
     repo: pygit2.Repository | None = None,
 ) -> list[GoalView]:
-    """Return the goals of a branch's jobs, which are given oldest first. `repo` has the files' contents."""
+    """Return one `GoalView` for each goal of a branch, joined across all jobs that worked on it.
+
+    `views` are the jobs, oldest first. `repo` is the user's repository, from which contents of files are
+    read.
+    """
     replaced = _replaced_jobs([view.job for view in views])
     return [_follow(attempts, workspaces, branch, replaced, repo) for attempts in _attempts_by_goal(views)]
 
@@ -193,7 +197,11 @@ class _LandedWork:
     branch: str
 
     def judge(self, goal: GoalView, is_finished: bool, repo: pygit2.Repository | None) -> GoalView:
-        """Return the goal's last attempt with its status. A rescued or undone one also `is_finished`."""
+        """Return `goal` with the status that its landed changes give it, such as ready or applied.
+
+        `goal` is the goal's last attempt. `is_finished` means that this attempt has succeeded, was rescued,
+        or was undone.
+        """
         ledger = self.ledger
         if goal.is_open:
             return goal

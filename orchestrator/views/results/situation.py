@@ -1,4 +1,4 @@
-"""Gathers the facts of a result from which `next_step` decides. Pure."""
+"""Reduces a `BranchResult` to the `ResultFacts` from which `decide_step` picks the next command. Pure."""
 
 import shlex
 from collections.abc import Iterable

@@ -29,7 +29,10 @@ _MAX_LISTED = 200
 
 
 class CheckVerdict(Enum):
-    """What is known about the check of a result, as a style, a phrase and a headline. The worst is first."""
+    """Whether a result has passed its check, with a style, a phrase and a headline to show.
+
+    The worst verdict comes first.
+    """
 
     FAILED = "failed", "check fails", "Has not passed the check"
     UNKNOWN = "waiting", "check not run yet", "Not checked in this form yet"
@@ -60,7 +63,10 @@ class DiffSize(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """A result, or a job's part of it, at one moment. Its texts are not escaped."""
+    """The summary of a result or a job: count of goals, check, size, cost, and points to read first.
+
+    Its texts are not escaped.
+    """
 
     count: str
     """Such as `4 of 5 ready`."""
@@ -77,7 +83,10 @@ class Summary:
 
     @property
     def verdict(self) -> list[tuple[str, str]]:
-        """The known parts of the first line, each with its style."""
+        """The parts of the summary's first line, each as a text and a style.
+
+        They are the count of goals, the check, the size, the cost and the time. Unknown parts are left out.
+        """
         check = ("", "")
         if self.check is not None:
             phrase = self.check.phrase.replace("check", "local check") if self.has_ci else self.check.phrase
@@ -93,7 +102,10 @@ class Summary:
 
     @property
     def by_urgency(self) -> list[GoalView]:
-        """The goals by status. Within each, those with a warning come first, and then the dearest."""
+        """The goals, the most urgent status first.
+
+        Within a status, goals with a warning come first, and then the most expensive.
+        """
         warned = {point.goal.goal_id for point in self.points if point.goal and point.kind.is_warning}
         return sorted(self.goals, key=lambda goal: (goal.urgency, goal.goal_id not in warned, -goal.usd))
 
@@ -107,7 +119,7 @@ class Summary:
 
     @property
     def listed_rest(self) -> Sequence[Point]:
-        """As much of the rest as anybody reads in one list."""
+        """The points that follow those in `read_first`, but at most 200."""
         return self.rest[:_MAX_LISTED]
 
     def with_size(self, size: DiffSize) -> Summary:
@@ -127,12 +139,12 @@ def summarize(
     """Return the summary of some goals.
 
     Args:
-        goals: as they are now.
+        goals: the goals, with their present status.
         views: the jobs whose cost and time count, the oldest first.
         now: in milliseconds since the epoch.
         latest: the last job of each workspace that holds the work. Default: the last of `views`.
         others: further jobs, of which only the changes to the same goals count.
-        meetings: those with commits that the result has not taken in.
+        meetings: the functions that the goals share with commits of the user which the result lacks.
     """
     latest = latest or views[-1:]
     by_task = {task.state.task.task_id: goal for goal in goals for task in goal.paid_tasks}
@@ -184,7 +196,7 @@ def summarize_job(view: JobView, inbox: BranchInbox | None, now: int) -> Summary
 
 
 def summarize_result(inbox: BranchInbox, now: int, earlier: Sequence[GoalView] | None = None) -> Summary:
-    """Return the summary of a branch's present result, or of the goals of an `earlier` one."""
+    """Return the summary of a branch's present result, or of the older goals in `earlier`."""
     goals = inbox.goals if earlier is None else earlier
     job_ids = {job.job_id for goal in goals for job in goal.jobs}
     if earlier is None:
@@ -222,13 +234,16 @@ def _with_planning(inbox: BranchInbox, job_ids: set[str]) -> list[JobView]:
 
 
 def list_unread_meetings(inbox: BranchInbox) -> list[Point]:
-    """Return the meetings of a result's pending goals."""
+    """Return a warning for each function that a pending goal and another side have both changed."""
     points = (point for point in summarize_result(inbox, 0).points if point.kind is PointKind.MEETING)
     return [point for point in points if point.goal and point.goal.status.is_pending]
 
 
 def with_branch(view: JobView, published: Published | None, gate: GateState) -> JobView:
-    """Return a job with the present state of its workspace. An undo or `convoy publish` changes that."""
+    """Return a job's view with the present publication and gate of its workspace.
+
+    The job's own record of them is outdated after `convoy undo` or `convoy publish`.
+    """
     job = msgspec.structs.replace(view.job, published=published)
     return replace(view, job=job, observed=replace(view.observed, gate=gate))
 

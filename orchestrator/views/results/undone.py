@@ -17,7 +17,7 @@ DROP_LABELS = {UNDONE: DROPPED, PARTLY_UNDONE: "partly dropped"}
 
 @dataclass(frozen=True, slots=True)
 class UndoneFiles:
-    """What `convoy undo` has done to a job."""
+    """The files and tasks of a job that `convoy undo` has reverted, and the files that are left."""
 
     change: Change
     """The latest change that has taken files back."""
@@ -39,7 +39,11 @@ class UndoneFiles:
 def undone_files(
     job: JobState, changes: Sequence[Change], restored: Collection[int] = ()
 ) -> UndoneFiles | None:
-    """Return what `convoy undo` has taken back of a job, except the changes with `restored` numbers."""
+    """Return which files and tasks of a job `convoy undo` has reverted; None if none.
+
+    `changes` are those of the job's workspace. A change whose number is in `restored` was brought back since,
+    and does not count as reverted.
+    """
     if not (undoes := [change for change in changes if is_undo(change)]):
         return None
     rescued = {state.task.rescue_id: task_id for task_id, state in job.tasks.items()}

@@ -1,6 +1,6 @@
 """Asks git which of the user's branches a job works for, and how much of a result that branch has.
 
-Only repositories on this machine are asked. The user's clone stands for the URLs of its remotes.
+Only repositories on this machine are asked. If a job names a URL, the user's clone of it is asked.
 """
 
 import asyncio
@@ -49,7 +49,7 @@ _LAST_JOBS = 5
 
 @dataclass(frozen=True, slots=True)
 class UserBranch:
-    """A branch that jobs work for."""
+    """A branch of the user's repository, into which the results of jobs are to be merged."""
 
     repository: str
     """The main worktree; without a branch, the worktree that the jobs have named."""
@@ -60,7 +60,10 @@ class UserBranch:
 
 
 class UserRepository:
-    """A repository that jobs name. If it is remote or can't be read, only the log shows what was applied."""
+    """Reads the branches of a repository that jobs work on.
+
+    If the repository is remote or can't be read, only the records in Kafka show what was applied.
+    """
 
     def __init__(self, repository: str) -> None:
         self._name = repository
@@ -83,7 +86,10 @@ class UserRepository:
         return list(remotes_of(self.repo))
 
     def select_jobs(self, jobs: Sequence[JobState], *, with_unknown: bool = False) -> list[JobState]:
-        """Return the jobs that name this repository, by a worktree's path or by a remote's URL."""
+        """Return the jobs that name this repository, by a worktree's path or by a remote's URL.
+
+        `with_unknown` adds old jobs whose worktree is gone, since they may be for this repository.
+        """
         finder = BranchFinder()
         names = {job.job_id: finder.repository_of(job) for job in jobs}
         remotes = self.remotes
@@ -100,7 +106,11 @@ class UserRepository:
         return UserBranch(self.identity.name, self.repo.head.shorthand)
 
     def meant_branch(self, with_jobs: Container[UserBranch] = ()) -> UserBranch:
-        """Return the branch that commands here mean. A worktree of `convoy open` stands for its result's."""
+        """Return the branch whose result commands in this worktree act on; usually the current one.
+
+        In a worktree of `convoy open`, it is the branch that the opened result is for, unless the worktree
+        has jobs of its own. `with_jobs` has the branches that have jobs.
+        """
         current = self.current_branch()
         if self.repo is None or not self.repo.head_is_detached or current in with_jobs:
             return current
@@ -125,7 +135,12 @@ class UserRepository:
         return last_workspaces(self.repo)
 
     def branch_of(self, ref: str) -> UserBranch:
-        """Return the branch that work on a ref is for. A tag or a commit stands for the one that has it."""
+        """Return the user's branch that a job which starts from `ref` works for.
+
+        If `ref` is a branch, it is that branch. If it is a tag or a commit that `HEAD` contains, or a
+        snapshot of uncommitted work, it is the current branch. Any other ref is treated as a branch of its
+        own.
+        """
         name = ref.removeprefix("refs/heads/")
         if self.repo is None:
             return self._branch_in_clone(name) or UserBranch(self._name, name)
@@ -157,16 +172,17 @@ class UserRepository:
         return (self.current_branch().name, *(f"{name} {self._commit(name)}" for name in names))
 
     def head_of(self, branch: UserBranch) -> str | None:
-        """Return the tip of a branch, or `HEAD` if that branch is gone."""
+        """Return the commit id of a branch's tip, or that of `HEAD` if the branch is gone."""
         return self._commit(f"refs/heads/{branch.name}") or self._commit("HEAD")
 
     def observe(
         self, branch: UserBranch, workspaces: Sequence[WorkspaceView], cache: Path
     ) -> list[GitObservation]:
-        """Compare the results of successive workspaces with a branch, or with `HEAD` if that branch is gone.
+        """Ask git, for each workspace, which of its changes the user's branch has or conflicts with.
 
-        Each is also compared with the commit at which the next one began. Older logs have no other record
-        of what the branch had received by then.
+        `workspaces` are successive ones, oldest first. If the branch is gone, `HEAD` is used. Each workspace
+        is also compared with the commit at which the next one began, because older logs have no other record
+        of what the user had merged by then.
         """
         repo = self.repo
         head = self.head_of(branch)
@@ -193,7 +209,7 @@ class UserRepository:
         return [compare(*pair) for pair in zip_longest(workspaces, workspaces[1:])]
 
     def find_meetings(self, branch: UserBranch, ledger: ResultLedger) -> Sequence[Meeting]:
-        """Return the functions that a result's pending goals share with newer commits of a branch."""
+        """Return the functions that both a pending goal and a newer commit of `branch` have changed."""
         head = self.head_of(branch)
         result = self._commit(ledger.view.published.commit) if ledger.view.published else None
         pending = tuple(one for one in ledger.pending if not one.commit and one.number <= ledger.published)
@@ -235,9 +251,10 @@ def repository_around(directory: Path) -> UserRepository:
 
 
 def meant_clone(directory: Path) -> UserRepository | None:
-    """Return the clone to which commands without an id are confined; None if they may mean any repository.
+    """Return the clone around `directory` if commands without an id must stay within its repository.
 
-    A deployed fleet works for unrelated repositories, whereas a local one has only jobs that began here.
+    That is so on a deployed fleet, which also works for unrelated repositories. Return None if the clone has
+    no remote, or on a local fleet, which has only jobs that began here.
     """
     if load_settings().names_fleet and (repository := repository_around(directory)).remotes:
         return repository
@@ -245,7 +262,11 @@ def meant_clone(directory: Path) -> UserRepository | None:
 
 
 def select_meant(jobs: Sequence[JobState], directory: Path) -> Sequence[JobState]:
-    """Return the jobs whose results are shown in a directory. A shared fleet also has unrelated ones."""
+    """Return those of `jobs` whose results commands in `directory` show.
+
+    On a fleet that several repositories share, those are the jobs of this repository. Otherwise they are all
+    jobs.
+    """
     if clone := meant_clone(directory):
         return clone.select_jobs(jobs)
     settings = load_settings()
@@ -255,7 +276,11 @@ def select_meant(jobs: Sequence[JobState], directory: Path) -> Sequence[JobState
 
 
 async def jobs_in_view(projection: Jobs, directory: Path) -> list[JobState]:
-    """Return the recent jobs, and the user's last results for the branch in a directory, however old."""
+    """Load the fleet's recent jobs, and the jobs of the user's last results for the current branch.
+
+    The current branch is the one that is checked out in `directory`. Its jobs are loaded however old they
+    are.
+    """
     repository = repository_around(directory)
     spellings = await asyncio.to_thread(repository.identity.spellings, repository.meant_branch().name)
     owner = current_owner()

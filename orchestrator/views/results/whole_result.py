@@ -1,8 +1,10 @@
-"""Selects what `diff` and `apply` mean without an id: the ready goals that are not kept apart.
+"""Selects the work that `convoy diff` shows and `convoy apply` merges if they get no id.
 
-Jobs on a detached `HEAD` stay apart, so a result has one part for each workspace. Work that has its own pull
-request reaches the branch there, and a named workspace is an experiment. Each is a result only if one of its
-jobs is named.
+That is the ready goals of the current branch, in one part for each workspace. There can be several, since
+jobs on a detached `HEAD` do not share a workspace.
+
+Two kinds of work are left out unless the user names one of their jobs: work with its own pull request, which
+is merged on the forge, and work in a workspace that the user has named, which is an experiment.
 """
 
 from collections.abc import Sequence
@@ -30,7 +32,7 @@ class ResultPart(NamedTuple):
 
 
 class WholeResult(NamedTuple):
-    """The result of a branch."""
+    """All pending work for one branch of the user, in one part for each workspace."""
 
     parts: Sequence[ResultPart]
     """The oldest comes first. If nothing is pending, the only one is the latest job."""
@@ -46,7 +48,7 @@ class WholeResult(NamedTuple):
 
     @property
     def ready_parts(self) -> list[ResultPart]:
-        """The parts that `apply` brings now."""
+        """The parts that have a goal which `convoy apply` can merge now."""
         return [part for part in self.parts if any(map(is_applicable, part.goals))]
 
     @property
@@ -59,16 +61,19 @@ class WholeResult(NamedTuple):
 
 
 def is_applicable(goal: GoalView) -> bool:
-    """Return whether `apply` brings a ready goal now, although other goals of its job may still run.
+    """Return whether `convoy apply` may merge a ready goal now.
 
-    A job without the gate is checked only at its end, and a pull request is opened only then.
+    It may once the goal's job has ended. While the job runs, it may only if the job has the gate and opens no
+    pull request. A job without the gate is checked only at its end, and a pull request is opened only then.
     """
     job = goal.jobs[0]
     return job.ended or (job.gate.is_wanted and job.spec is not None and job.spec.pull_request is None)
 
 
 async def read_whole_result(fleet: Fleet, directory: Path) -> WholeResult:
-    """Return the result of the branch that is checked out in a directory, or else the latest job.
+    """Return the pending work for the branch that is checked out in `directory`.
+
+    If that branch has had no job, return the changes of the user's latest job.
 
     Raises:
         BadInput: there is no job yet, or the only work is that of issues.
@@ -95,7 +100,7 @@ async def read_whole_result_of(fleet: Fleet, job: JobState) -> WholeResult:
 
 
 async def whole_result_of(fleet: Fleet, inbox: BranchInbox, job: JobState) -> WholeResult:
-    """Return the work that is applied together with a job."""
+    """Return the pending work of `inbox` that `convoy apply` merges together with that of `job`."""
     left_out = "" if inbox.separate_workspace(job) else inbox.left_out
     inbox = inbox.part_with(job)
     latest = await read_job_changes(fleet, inbox.result_job, inbox)

@@ -1,4 +1,4 @@
-"""Words the steps and answers of agents as phrases for a goal's line."""
+"""Turns an agent's current tool call, or its answer, into a short phrase for its goal's row."""
 
 import re
 
@@ -18,13 +18,13 @@ _VERBS = {tool: verb for verb, tools in _TOOLS.items() for tool in tools}
 
 
 def describe_answer(answer: str) -> str:
-    """Return the first line of an agent's answer, without the word that marks it as one."""
+    """Return the first line of an agent's answer to a question, without its "Answer" heading."""
     message = read_last_message(answer)
     return first_line(message.text(Section.ANSWER) or message.text(Section.PR_TITLE) or without_mark(answer))
 
 
 def without_mark(answer: str) -> str:
-    """Return an agent's whole answer without the word that marks it as one."""
+    """Return an agent's whole final message, without the "Answer" heading in it."""
     lines = answer.split("\n")
     for index, line in enumerate(lines):
         if (heading := heading_in(line)) and heading.section is Section.ANSWER:

@@ -54,7 +54,7 @@ class DraftDiff:
 
 @dataclass(frozen=True, slots=True)
 class Patch:
-    """All edits that an agent has left, also those that can't be proposed."""
+    """An agent's edits as a diff, including files that could not be part of a proposal."""
 
     diff: bytes
     missing: Mapping[str, str]
@@ -64,7 +64,7 @@ class Patch:
 
 
 async def patch_of(fleet: Fleet, state: TaskState) -> Patch:
-    """Return the change that a reviewer votes on, or else the last draft of the task.
+    """Return the last draft of a task as a patch; for a review, the edits under review.
 
     Raises:
         BadInput: the task has no draft.
@@ -76,7 +76,9 @@ async def patch_of(fleet: Fleet, state: TaskState) -> Patch:
 
 
 async def current_patch_of(fleet: Fleet, state: TaskState) -> Patch:
-    """Return `patch_of` a task, after the worker of a running agent was asked for a new draft.
+    """Ask the worker of a running agent for a new draft, and return that as a patch.
+
+    If no agent is running, return what `patch_of` does.
 
     Raises:
         BadInput: the task has no draft, and no agent is running.
@@ -99,7 +101,7 @@ async def _refresh_draft(activities: RedisActivities, state: TaskState) -> bool:
 
 
 async def read_draft_diff(fleet: Fleet, state: TaskState, landed: Sequence[Change]) -> DraftDiff | None:
-    """Return the edits of a task that are not among the `landed` changes; None if it is known to have none.
+    """Return the edits in a task's draft that are not among the `landed` changes; None if none.
 
     The worker of a running agent is asked for a new draft first.
     """
@@ -125,7 +127,10 @@ async def read_draft_diff(fleet: Fleet, state: TaskState, landed: Sequence[Chang
 
 
 async def read_stored_edits(fleet: Fleet, task: Task, landed: Sequence[Change]) -> Patch:
-    """Return a task's last draft, without waiting for its agent; empty if that is among `landed`."""
+    """Return a task's last stored draft as a patch, without asking its agent for a newer one.
+
+    The patch is empty if there is no draft, or if it has become one of the `landed` changes.
+    """
     return await _unlanded_patch(fleet, task, await latest_draft(fleet.records(), task), landed)
 
 
@@ -157,7 +162,10 @@ async def _reviewed_patch(fleet: Fleet, state: TaskState, work: ReviewWork) -> P
 
 
 async def command_for_draft(fleet: Fleet, state: TaskState) -> str:
-    """Return the command that gets the edits of a draft, with `{task}` for the id; empty if it has none.
+    """Return the command with which the user gets a task's draft; empty if it has no edits.
+
+    That is `convoy task rescue {task}`, or `convoy task show {task} --diff` if a rescue would be refused or
+    lose files. The caller replaces `{task}` with the id.
 
     Raises:
         BadInput: the task has no draft.
@@ -199,7 +207,11 @@ async def read_draft(fleet: Fleet, state: TaskState) -> tuple[Proposed, Sequence
 
 
 async def with_rescued_reports(fleet: Fleet, job: JobState, landed: Container[str]) -> JobState:
-    """Return a job in which each rescued task has its draft's report. A rescue is on no job's log."""
+    """Return a copy of a job in which each rescued task has the agent's report from its draft.
+
+    `convoy task rescue` lands a draft outside of any job, so the job's state lacks that report. `landed` has
+    the ids of the tasks and rescues that have changes in the workspace.
+    """
     for task_id, state in job.tasks.items():
         if state.status is TaskStatus.DONE or state.task.rescue_id not in landed:
             continue
@@ -230,7 +242,10 @@ def protected_edits(task: Task, draft: Proposed) -> Sequence[str]:
 
 
 def conflicted_paths(draft: Proposed) -> list[str]:
-    """Return the files that hold conflicts, or undo the work of others, which a rescue would not report."""
+    """Return the files of a draft that have unresolved conflicts, or undo the work of others.
+
+    `convoy task rescue` would land those without reporting them.
+    """
     overlaps = draft.result.overlaps if isinstance(draft.result, Worked) else ()
     undone = {overlap.path for overlap in overlaps if overlap.is_undone}
     marked = {

@@ -42,20 +42,23 @@ class TaskView:
 
     @property
     def undone_status(self) -> str:
-        """`undone` or `partly undone` if `convoy undo` has taken back its changes; else empty."""
+        """`undone` or `partly undone` if `convoy undo` has reverted the task's changes; else empty."""
         if self.undone:
             return self.undone.tasks.get(self.state.task.task_id, "")
         return ""
 
     @property
     def agent_round(self) -> int:
-        """The latest round of its agent. A reviewed change waits and lands in a further one."""
+        """The number of the last round in which the task's agent has worked.
+
+        The task's own round can be higher, since a reviewed change waits and lands in a further round.
+        """
         acceptance = self.state.acceptance
         return acceptance.round if acceptance else self.state.task.round
 
     @property
     def who(self) -> AgentChoice:
-        """Who works on the task. Once its agent has made a call, this has the model and effort of that."""
+        """The agent, model and effort of the task: as chosen, or as really used once a model was called."""
         chosen = self.state.task.choice
         called = self.state.control.called
         if called is None or str(called.chosen) != str(chosen):
@@ -68,7 +71,7 @@ class TaskView:
 
     @property
     def pending_messages(self) -> tuple[UserMessage, ...]:
-        """The messages that its agent has yet to read."""
+        """The user's messages that the task's agent has yet to read."""
         state = self.state
         if state.status.is_unfinished:  # the log does not show what a stopped agent has read
             return ()
@@ -89,7 +92,10 @@ class TaskView:
 
     @property
     def waiting(self) -> str:
-        """The reason of a wait that neither the task's status nor its trouble explains."""
+        """What the task waits for, if its status and its last error don't show that; else empty.
+
+        Examples are a task that it needs, its place at the gate, and a claim on its files.
+        """
         for_others = (WaitCause.NEEDS, WaitCause.GATE, WaitCause.CLAIM, WaitCause.SET)
         if self.wait is not None and self.wait.cause in for_others:
             return self.wait.reason
@@ -99,7 +105,7 @@ class TaskView:
 
     @property
     def pause(self) -> str:
-        """Why its job is paused, if the task is an agent's and shows no sign of work; else empty."""
+        """Why the task's job is paused, if the task is dispatched to an agent that is idle; else empty."""
         state = self.state
         if state.status is not TaskStatus.DISPATCHED or state.task.role in SERVICE_ROLES or self.activity:
             return ""
@@ -116,7 +122,11 @@ class TaskView:
 
     @property
     def listed_status(self) -> str:
-        """Its `TaskStatus`, unless its planner has withdrawn it, or `convoy undo` has taken it back."""
+        """The status for a list of tasks: the task's `TaskStatus`, or a word that replaces it.
+
+        The words are `withdrawn` if the planner has given the task up, and `dropped` or `partly dropped`
+        after `convoy undo`.
+        """
         if self.state.control.is_withdrawn:
             return self.status
         return DROP_LABELS.get(self.undone_status, self.state.status)
@@ -163,7 +173,10 @@ class TaskView:
 
     @property
     def votes(self) -> tuple[Ballot, ...]:
-        """All votes on an author's proposals, oldest first. A voter has those that it saw, and its own."""
+        """All reviewers' votes on the task's proposals, oldest first.
+
+        If the task is itself a review, these are the votes that it was shown, and then its own.
+        """
         return votes_on(self.job, self.state)
 
     @property

@@ -1,4 +1,4 @@
-"""Derives from the facts of a job what each task did when, and why it waited."""
+"""Replays the records of a job to find out what each task did when, and why it waited."""
 
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
@@ -33,7 +33,10 @@ class PhaseSpan:
     """None: the task is still in this phase."""
 
     def started_at(self, began: int) -> tuple[PhaseSpan, ...]:
-        """Split a span of work into the wait for a worker and the work itself."""
+        """Split this span at `began` into the wait for a worker and the work itself.
+
+        A wait below `SHORTEST_WAIT_MS` is not split off.
+        """
         if began - self.start < SHORTEST_WAIT_MS:
             return (self,)
         wait = replace(self, phase=Phase.WAITING, why=self.why or "until its agent started", end=began)

@@ -49,19 +49,28 @@ class LoggedRun:
 
 
 def version_in(spans: Sequence[PhaseSpan], round_: int) -> int:
-    """Return the version of a task's edits in a round. Their release after a review is a round of its own."""
+    """Return which version of its edits a task had made by round `round_`, counted from 1.
+
+    Only rounds in which the agent worked count. A round that only releases reviewed edits does not.
+    """
     return len({span.round for span in _editing(spans) if span.round <= round_})
 
 
 def version_seen(view: JobView, helper: TaskState) -> int:
-    """Return the version of its author's edits that a task reviews or tests; 0 if that is not known yet."""
+    """Return which version of an author's edits the task `helper` reviews or tests.
+
+    Versions count from 1. Return 0 if the job's timeline does not show that yet.
+    """
     asked = next((span.start for span in view.task(helper).history.spans), 0)
     editing = _editing(view.task(judged_author(view.job, helper)).spans)
     return len({span.round for span in editing if span.end is not None and span.end <= asked})
 
 
 def votes_by_version(view: JobView, state: TaskState) -> list[VersionVotes]:
-    """Return the votes on an author's work, or on the work that a voter judges. The latest come first."""
+    """Return the votes on a task's edits, grouped by the version of the edits, the latest first.
+
+    If `state` is a review or a test, these are the votes on the edits that it judges.
+    """
     job = view.job
     author = judged_author(view.job, state)
     voters: dict[int, list[TaskState]] = {}
@@ -75,7 +84,11 @@ def votes_by_version(view: JobView, state: TaskState) -> list[VersionVotes]:
 
 
 def runs_in(own: StoredResult | None, of_gate: StoredResult | None) -> list[LoggedRun]:
-    """Split the output of a round into its runs, the latest first. The gate checks the last revision."""
+    """Split the stored output of a round into its runs of commands, the latest first.
+
+    `own` is the output from the agent's worker, and `of_gate` that from the gate. If the agent has handed in
+    several revisions of its edits, the gate's runs are numbered as the last revision.
+    """
     turns = sorted({run.turn for run in own.runs if run.turn}) if own else []
     revisions = {turn: number for number, turn in enumerate(turns, 1) if len(turns) > 1}
     runs = []

@@ -89,7 +89,7 @@ class Wait:
 
 @dataclass(frozen=True)
 class Observations:
-    """What is known of a running job besides its log."""
+    """What is known about a running job that its own records lack: agents' activity, gate, workers."""
 
     activities: Mapping[str, Activity] = field(default_factory=dict)
     """What each coding agent is doing, by task id."""
@@ -121,7 +121,10 @@ class Observations:
 
     @cached_property
     def checks(self) -> Mapping[str, str]:
-        """A phrase for each task whose edits are being checked, after a turn or at the gate."""
+        """By task id, a phrase such as `being checked for 42 s` for each task whose check runs.
+
+        That check runs after the agent's turn, or at the gate.
+        """
         at_gate = {
             task_id: describe_check(run.commands, run.since, self.now, self.usual_seconds)
             for run in distinct_runs(self.gate)
@@ -242,13 +245,19 @@ class RoleTrouble:
 
 
 def further_troubles(job: JobState) -> list[RoleTrouble]:
-    """Return the troubles that neither the job's reason nor the report of a blocked agent quotes."""
+    """Return the errors of a job's tasks that a summary has not shown in another place.
+
+    Errors that the job's `reason` quotes are left out, and so are those of blocked agents.
+    """
     troubles = group_troubles(state for state in job.tasks.values() if not state.blocker)
     return [trouble for trouble in troubles if trouble.reason not in job.reason]
 
 
 def group_troubles(states: Iterable[TaskState]) -> list[RoleTrouble]:
-    """Group the troubles of a job's tasks by cause: those of open tasks first, then the most frequent."""
+    """Group the last errors of unfinished tasks by role, status and cause.
+
+    The groups of open tasks come first, and then the largest groups.
+    """
     counts = Counter[tuple[str, TaskStatus, str]]()
     reasons = dict[tuple[str, TaskStatus, str], str]()
     for state in states:
@@ -262,7 +271,7 @@ def group_troubles(states: Iterable[TaskState]) -> list[RoleTrouble]:
 
 
 def awaited_roles(job: JobState) -> set[str]:
-    """Return the roles that a job waits for, by the names of their queues."""
+    """Return the roles whose workers a job needs now, as `ROLE`, or `ROLE.POOL` in a pool."""
     queues = {queue_of(task, job.pool) for task in _tasks_for_workers(job)}
     if any(state.status is TaskStatus.QUEUED for state in job.tasks.values()):
         queues.add(queue_name(RUNNER_ROLE, job.pool))
@@ -270,19 +279,26 @@ def awaited_roles(job: JobState) -> set[str]:
 
 
 def list_needed_in_pool(job: JobState) -> set[str]:
-    """Return the queues of a job's pool that it uses at any stage."""
+    """Return `ROLE.POOL` for each role that a job needs at any time; empty if it has no pool."""
     if not job.pool or job.spec is None:
         return set()
     return {queue_name(role, job.pool) for role in roles_called(job.spec) if role != job.spec.pipeline.merge}
 
 
 def absent_in_pool(observed: Observations) -> list[str]:
-    """Return the queues of a job's pool that have no worker, if the job waits for one of them."""
+    """Return `ROLE.POOL` for each role that a job needs in its pool, and that has no worker.
+
+    The list is empty unless the job is waiting for one of those roles now.
+    """
     return sorted(queue for queue in observed.absent_roles if split_queue(queue)[1])
 
 
 def normal_wait(job: JobState, observed: Observations, quiet_seconds: float) -> str:
-    """Describe the check that explains why nothing has happened for a while; empty if none does."""
+    """Return a line on the running check that explains why a job has been quiet; else empty.
+
+    A check that takes more than `USUAL_FACTOR` times its usual time explains nothing. For a job that looks
+    for settings, the line has its agent's current step.
+    """
     if observed.absent_roles:
         return ""
     if job.spec and job.spec.setup:

@@ -1,4 +1,7 @@
-"""The forms of the board. Each does what a command does, and is safe to send twice."""
+"""Handles the forms that a browser posts to the board, such as start, cancel, retry and apply.
+
+Each handler does what a command of `convoy` does, and is safe if the form is sent twice.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -341,7 +344,10 @@ def _landed(what: str, workspace: str, answer: Answer, published: str) -> Action
 
 
 async def steer_checked(visit: Visit, steer: Steer) -> Continuation:
-    """Steer a job. Refuse a successor that this board may not start."""
+    """Run `steer`, such as a retry or a message, unless it needs a new job that is not allowed.
+
+    If `steer` asks for a new job, the board's `check_job` may raise before that job is submitted.
+    """
 
     async def checked(steering: Steering) -> Continuation:
         continuation = await steer(steering)

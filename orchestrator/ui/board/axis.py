@@ -14,7 +14,7 @@ class TimeAxis:
     end: int
 
     def x(self, at: int | None) -> float:
-        """Return the position of a time. None is the end."""
+        """Return the position of the time `at`, from 0 to 100. None gives 100, the axis's end."""
         share = 1 if at is None else (at - self.start) / max(1, self.end - self.start)
         return round(100 * min(1, max(0, share)), 2)
 

@@ -1,4 +1,7 @@
-"""Serves a board beside a fleet. Until its first visitor, it is a sleeping thread."""
+"""Serves the board in a background thread of a fleet's process.
+
+The thread only waits on the socket until the first browser connects, and starts the HTTP server then.
+"""
 
 import asyncio
 import select

@@ -1,4 +1,7 @@
-"""Lays out the count of a campaign. All positions are in percent of the chart."""
+"""Computes the chart of a campaign's remaining problems over time.
+
+All positions are in percent of the chart's width and height.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -13,7 +16,7 @@ MAX_LEVELS = 4
 
 @dataclass(frozen=True, slots=True)
 class Curve:
-    """The parts of the chart."""
+    """The chart of a campaign's remaining problems: its axes, its line, and its forecast."""
 
     axis: TimeAxis
     levels: Sequence[tuple[float, int]]
@@ -25,7 +28,10 @@ class Curve:
 
 
 def curve_of(campaign: CampaignView, past: TimeAxis, *, has_ended: bool) -> Curve | None:
-    """Return the chart of a campaign; None until its finder has answered."""
+    """Return the chart of a campaign's remaining problems; None until the finder has counted them.
+
+    `past` is the time axis of the job so far. While the job runs, the axis is extended for the forecast.
+    """
     if not campaign.is_counted:
         return None
     ahead = 1000 * campaign.forecast.seconds if campaign.forecast and not has_ended else 0

@@ -61,20 +61,23 @@ class FileDiff:
 
     @property
     def pictures(self) -> tuple[tuple[str, str], ...]:
-        """For each version of a picture at its present path, `before` or `after`, and its blob."""
+        """`("before", blob id)` and `("after", blob id)` if the file is an image; else empty.
+
+        A side is left out if the file does not exist at this path on that side.
+        """
         versions = (("before", "" if self.moved_from else self.blobs[0]), ("after", self.blobs[1]))
         is_picture = self.is_binary and self.path.lower().endswith(PICTURE_SUFFIXES)
         return tuple((side, blob) for side, blob in versions if blob and is_picture)
 
     @property
     def is_folded(self) -> bool:
-        """Whether its lines are shown only on request."""
+        """Whether the file's diff is collapsed until clicked, because it is long or generated."""
         is_long = self.lines > MAX_FILE_LINES or len(self.hunks) > MAX_PAGE_CHARS
         return is_long or bool(self.generated_as and self.lines)
 
     @property
     def has_context(self) -> bool:
-        """Whether the file has unchanged lines."""
+        """Whether the file's diff includes unchanged lines around the changed ones."""
         return "\n " in self.hunks
 
 
@@ -91,7 +94,7 @@ class DiffRow:
 
     @property
     def key(self) -> str:
-        """Identifies the line in its file's diff."""
+        """The line's old and new number, such as `12-14`, which identify it in its file's diff."""
         return f"{self.old or 0}-{self.new or 0}"
 
 
@@ -137,7 +140,7 @@ def file_diff(path: str, hunks: str, note: str = "") -> FileDiff:
 
 
 def page_starts(files: Sequence[FileDiff]) -> list[int]:
-    """Return the index of the first file on each page."""
+    """Split the files of a long diff into pages, and return the index of each page's first file."""
     starts = [0]
     for index in range(len(files)):
         page = files[starts[-1] : index + 1]
@@ -150,7 +153,11 @@ def page_starts(files: Sequence[FileDiff]) -> list[int]:
 
 
 def fold_diffs(files: Sequence[FileDiff], redact: Redact, opened: str = "", page: int = 1) -> list[ShownDiff]:
-    """Choose what a page shows of a diff. The file `opened` is shown in any case, a page at a time."""
+    """Return each file's diff as highlighted rows, or collapsed if it is long or generated.
+
+    The file whose path is `opened` is never collapsed. It is split into pages of `MAX_PAGE_LINES`, of which
+    `page` is returned.
+    """
     shown = []
     for file in files:
         paged = Paged.of(file.lines, MAX_PAGE_LINES, page) if file.path == opened else None

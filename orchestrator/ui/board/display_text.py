@@ -22,7 +22,10 @@ def spelled_out(text: str) -> str:
 
 
 def redacted_lines(text: str, redact: Redact) -> list[str]:
-    """Return the lines of a text without secrets. A secret of several lines does not change their number."""
+    """Split a text into lines, with its secrets replaced and very long lines cut.
+
+    A secret that spans several lines is replaced line by line, so that line numbers stay right.
+    """
     lines, redacted = (version.removesuffix("\n").split("\n") for version in (text, redact(text)))
     if len(redacted) != len(lines):
         kept = set(redacted)
@@ -31,7 +34,10 @@ def redacted_lines(text: str, redact: Redact) -> list[str]:
 
 
 def spoken(state: str) -> str:
-    """Return the word for a state on a page. To a user, "landed" would sound like "on my branch"."""
+    """Translate an internal state into the word that a page shows, such as `ready` for `landed`.
+
+    To a user, "landed" would sound like "on my branch".
+    """
     words = {"landed": "ready", "green": "check passes", "warm": "check passes with caches", **DROP_LABELS}
     return words.get(state, state).replace("_", " ")
 
@@ -42,7 +48,10 @@ def terminal_text(output: str) -> str:
 
 
 def short_duration(seconds: float) -> str:
-    """Format a time for a live page, on which tenths of a second would flicker."""
+    """Format a duration in whole seconds, since tenths would flicker on a live page.
+
+    A duration below one second keeps its fraction.
+    """
     return duration(round(seconds), decimals=0) if seconds >= 1 else duration(seconds)
 
 

@@ -34,9 +34,11 @@ MAX_CACHED = 200
 
 @dataclass(frozen=True, slots=True)
 class ProjectionOffsets:
-    """The owner and the offset of each partition of the projections. If they are equal, nothing has happened.
+    """How far the projector has copied each partition of three Kafka topics into Redis.
 
-    Offsets alone would not do: a state that was lost, rebuilt or forgotten comes back at the same one.
+    Each partition has its owner and its offset. If two of these values are equal, Redis has not changed
+    between them, so cached pages are still right. Offsets alone would not do: a state that was lost, rebuilt
+    or forgotten comes back at the same offset.
     """
 
     jobs: tuple[tuple[str, int], ...]
@@ -45,7 +47,11 @@ class ProjectionOffsets:
 
 
 class FleetSession:
-    """One connection to a fleet. All that it caches can be read again."""
+    """The board's connection to a fleet's Kafka and Redis, with a cache of what pages have read.
+
+    It also probes the broker every `PROBE_SECONDS`. Nothing is lost with the cache: all of it can be read
+    again.
+    """
 
     def __init__(self, fleet: Fleet) -> None:
         self.fleet = fleet
@@ -58,7 +64,7 @@ class FleetSession:
         self._probing = asyncio.create_task(self._probe_broker())
 
     async def offsets(self) -> ProjectionOffsets:
-        """Read how far the projections are.
+        """Read from Redis how far the projector has got in each partition.
 
         Raises:
             Unavailable: Redis can't be reached, or a projection is incomplete.
@@ -79,7 +85,10 @@ class FleetSession:
         return self._broker_error
 
     def check_broker(self) -> None:
-        """Raise the error of the broker's last probe at once, if that has failed. Wait if it is only slow."""
+        """Raise the error of the last probe of Kafka, if that probe has failed.
+
+        So a page fails at once instead of waiting for a timeout. A probe that is only slow raises nothing.
+        """
         if self._broker_error is not None:
             raise self._broker_error.with_traceback(None)
 
@@ -87,7 +96,7 @@ class FleetSession:
         return await self.cached("jobs", offsets.jobs, lambda: jobs_around(self.fleet.jobs()))
 
     async def cached[T](self, name: Hashable, version: Hashable, read: Callable[[], Awaitable[T]]) -> T:
-        """Return what `read` returns. It is called again only for another version."""
+        """Return the value cached under `name`, or call `read` if its `version` has changed."""
         known = self._cache.get(name)
         value: T = known[1] if known is not None and known[0] == version else await read()
         self._cache[name] = version, value
@@ -96,7 +105,10 @@ class FleetSession:
     async def cached_slowly[T](
         self, name: Hashable, version: Hashable, read: Callable[[Fleet], Awaitable[T]], seconds: float
     ) -> T | None:
-        """Like `cached`, but return None after `seconds`. The reading goes on, for a later call."""
+        """Like `cached`, but run `read` in the background, and wait at most `seconds` for it.
+
+        Return None if it has not finished by then. It keeps running, so that a later call gets its value.
+        """
 
         async def run() -> T:
             async with scoped(self.fleet) as fleet:
@@ -135,7 +147,7 @@ class FleetSession:
 
 
 class FleetAccess:
-    """Opens a session for the first visitor, and closes it after the last one."""
+    """Connects the board to its fleet on demand, and disconnects after `IDLE_SECONDS` without use."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
@@ -148,10 +160,12 @@ class FleetAccess:
 
     @asynccontextmanager
     async def session(self) -> AsyncIterator[FleetSession]:
-        """Use the fleet that the settings name now: a local one has other ports after a restart.
+        """Yield the board's shared `FleetSession`, connecting first if necessary.
+
+        The fleet's addresses are looked up each time, since a local fleet has other ports after a restart.
 
         Raises:
-            ConvoyError: there is none, or Redis has failed.
+            ConvoyError: there is no fleet, or Redis has failed.
         """
         self._visitors += 1
         try:
@@ -188,7 +202,10 @@ class FleetAccess:
 
 @asynccontextmanager
 async def scoped(fleet: Fleet) -> AsyncIterator[Fleet]:
-    """Yield the fleet for one operation. Operations leave the clients that they open to their caller."""
+    """Yield a copy of `fleet` that closes the Kafka clients opened through it when the block ends.
+
+    Operations don't close the clients that they open, and a board runs for a long time.
+    """
     bus = ScopedBus(fleet.bus)
     try:
         yield replace(fleet, bus=bus)

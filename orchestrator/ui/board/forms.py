@@ -26,7 +26,7 @@ class Form:
         return name in self.fields
 
     def text(self, name: str) -> str:
-        """Return a text; empty if it is missing. Browsers end every line with CRLF."""
+        """Return the text of a field, with a browser's CRLF changed to LF; empty if it is missing."""
         return self.fields.get(name, [""])[0].replace("\r\n", "\n")
 
     def number(self, name: str) -> int:

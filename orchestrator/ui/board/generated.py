@@ -1,4 +1,4 @@
-"""Recognises the files that programs write, and that a reviewer rarely reads."""
+"""Recognises generated files, such as lock files and minified scripts, which a diff collapses."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -36,7 +36,11 @@ def _kind_of(path: str, attributes: Attributes) -> str:
 
 
 def read_attribute_files(view: WorkspaceView, paths: Sequence[str], cache: Path) -> dict[str, bytes]:
-    """Return the `.gitattributes` files of the base commit, so that no agent can mark its own work."""
+    """Return the contents of the `.gitattributes` files that apply to `paths`, by their paths.
+
+    They are read from the workspace's base commit, so that an agent can't hide its edits by marking them as
+    generated.
+    """
     try:
         tree = open_base(view.base, cache).repo[view.base.commit].peel(pygit2.Tree)
         found = {name: tree[name] for name in names_above(paths) if name in tree}

@@ -12,7 +12,10 @@ from codeconvoy.schemas.tasks import Task
 
 @dataclass(frozen=True, slots=True)
 class GoalFiles:
-    """The attachments of a goal, except those that are shown in their comments."""
+    """The files that a page shows with a goal: the user's attachments, and the agent's pictures.
+
+    Files attached to a review comment are left out, since they are shown with that comment.
+    """
 
     given: Sequence[Attachment]
     current: Sequence[Attachment]
@@ -22,12 +25,18 @@ class GoalFiles:
 
     @property
     def of_agent(self) -> tuple[Attachment, ...]:
-        """The pictures that the report may name, oldest first. A follow-up begins with the old text."""
+        """All pictures by the goal's agent, oldest first, for the images in its report.
+
+        The earlier ones are included, since the report after a follow-up begins with the old report.
+        """
         return (*self.earlier, *self.current)
 
     @property
     def unambiguous(self) -> tuple[Attachment, ...]:
-        """The pictures that an older text may name. If a path has several, the text could mean any."""
+        """The agent's pictures whose path occurs only once, for the images in its older messages.
+
+        If a path has several versions, an older message could mean any of them.
+        """
         versions = Counter(picture.name for picture in self.of_agent)
         return tuple(picture for picture in self.of_agent if versions[picture.name] == 1)
 

@@ -36,7 +36,10 @@ class Guard:
     options: BoardOptions
 
     def refusal_of(self, request: web.Request) -> str:
-        """Return why a request is refused even with the token; empty if it is not."""
+        """Return why a request is forbidden even with a valid token; empty if it is allowed.
+
+        The reasons are an unknown `Host`, a foreign or missing `Origin`, and a write to a read-only board.
+        """
         host = request.headers.get("Host", "")
         origin = request.headers.get("Origin")
         allowed = {name.lower().strip("[]") for name in (*_LOOPBACK_NAMES, *self.options.hosts)}
@@ -78,7 +81,10 @@ class Guard:
         return response
 
     def reviewer_of(self, request: web.Request) -> str:
-        """Return the random name of a browser; empty on a personal board, which has one user."""
+        """Return the random id from a browser's cookie, which keeps its unsent comments apart.
+
+        The id is empty on a personal board, which has only one user.
+        """
         name = request.cookies.get(_REVIEWER_COOKIE, "")
         return name if name.isalnum() and not self.options.is_personal else ""
 

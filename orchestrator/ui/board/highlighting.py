@@ -51,7 +51,10 @@ def language_of(path: str) -> str:
 
 
 def lex(lines: Sequence[str], language: str) -> list[Tokens]:
-    """Split consecutive lines into tokens. They always add up to the line."""
+    """Return the syntax tokens of each of some consecutive lines of code, using Pygments.
+
+    The texts of a line's tokens always add up to that line. A line that is too long becomes one plain token.
+    """
     source = "".join(f"{line if len(line) <= MAX_LEXED_CHARS else ''}\n" for line in lines)
     lexed: list[list[tuple[str, str]]] = [[] for _ in lines]
     number = 0
@@ -69,7 +72,11 @@ def lex(lines: Sequence[str], language: str) -> list[Tokens]:
 
 
 def changed_words(removed: Sequence[str], added: Sequence[str]) -> tuple[list[Ranges], list[Ranges]]:
-    """Return the changed parts of each removed and each added line that has a similar counterpart."""
+    """Pair the removed and added lines of a hunk by similarity, and find the words that differ.
+
+    Return the changed ranges of each removed line, and those of each added line. A line without a similar
+    counterpart has none.
+    """
     old: list[Ranges] = [()] * len(removed)
     new: list[Ranges] = [()] * len(added)
     first = 0

@@ -1,4 +1,7 @@
-"""Opens the port of a board, and publishes its link. Every `convoy run` imports this, so it loads fast."""
+"""Opens the port of a board, and writes the board's link to a file for other commands.
+
+Every `convoy run` imports this module, so its imports have to stay fast.
+"""
 
 import logging
 import secrets
@@ -72,9 +75,10 @@ def listening(
     allowed_hosts: tuple[str, ...] = (),
     is_read_only: bool = False,
 ) -> Iterator[BoardOptions]:
-    """Listen on a port; 0 is a free one. Connections wait there until the board is served.
+    """Open the board's socket, choose its token, and yield the `BoardOptions` for serving it.
 
-    The board of a local fleet gets the port and the token that it had before.
+    `port` 0 means any free port. Connections wait on the socket until the board is served. The board of a
+    local fleet gets its previous port and token back if possible.
 
     Raises:
         BadInput: the address can't be used.
@@ -102,7 +106,10 @@ def listening(
 
 
 def listen_for_preview(settings: Settings) -> socket.socket:
-    """Listen on a free port that the user's loopback has, or raise `BadInput`."""
+    """Open a socket for the preview of a result's application, or raise `BadInput`.
+
+    The user can reach its port on localhost. In a container, it is one of the published ports.
+    """
     if not settings.published_ports:
         return _listen(LOOPBACK, 0)
     try:
@@ -170,8 +177,11 @@ def _listen(host: str, port: int) -> socket.socket:
 
 @contextmanager
 def announced(options: BoardOptions, name: str = LINK_FILE) -> Iterator[None]:
-    """Keep the board's link in the directory of a local fleet, for its owner only, so that `convoy run`
-    prints it. Nothing is written if there is no such directory, or another board is announced there."""
+    """Write the board's link to the file `name` in the fleet's data directory, until the block ends.
+
+    `convoy run` prints the link from there. Only the user can read the file. Nothing is written if there is
+    no such directory, or if another board holds the file's lock.
+    """
     path = options.settings.data / name
     try:
         path.touch(mode=0o600)
@@ -192,7 +202,7 @@ def announced(options: BoardOptions, name: str = LINK_FILE) -> Iterator[None]:
 
 
 def announced_link(data: Path) -> BoardLink | None:
-    """Return the link of the board that runs for the fleet in this directory, if there is one."""
+    """Return the link that a running board has written to the fleet's directory `data`, if any."""
     for path in (data / PREFERRED_LINK_FILE, data / LINK_FILE):
         with suppress(OSError, msgspec.DecodeError):  # it is just starting or stopping
             if is_locked(path):

@@ -37,7 +37,7 @@ in the editor of a plan."""
 
 @dataclass(frozen=True, slots=True)
 class Rendered:
-    """A view, or the view of the error that it has raised."""
+    """The content of a page, or of an error page if reading that content has failed."""
 
     view: PageView
     offsets: ProjectionOffsets | None
@@ -46,7 +46,7 @@ class Rendered:
 
 
 def describe(error: ConvoyError) -> str:
-    """Return an error as sentences. "text: it is empty" becomes "The text is empty"."""
+    """Reword an error for a page: "text: it is empty" becomes "The text is empty"."""
     text = str(error)
     if isinstance(error, BadInput):
         text = f"{error.reason}. {error.on_board or error.remedy}"
@@ -58,7 +58,7 @@ def describe(error: ConvoyError) -> str:
 
 
 class LivePage:
-    """The stream of one open page."""
+    """Sends server-sent events to one open browser tab whenever the content of its page changes."""
 
     def __init__(
         self,

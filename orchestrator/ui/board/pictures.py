@@ -14,7 +14,7 @@ _REMEDY = "Open the file on the result branch"
 
 
 async def read_picture(visit: Visit) -> web.Response:
-    """Return the version of a file whose blob id begins as in the URL.
+    """Respond with an image file of a workspace, in the version whose blob id the URL abbreviates.
 
     Raises:
         NotFound: the file has no such version, or it is no picture.
@@ -31,7 +31,7 @@ async def read_picture(visit: Visit) -> web.Response:
 
 
 async def read_attached_picture(visit: Visit) -> web.Response:
-    """Return the attachment with the hash in the URL.
+    """Respond with the attached image whose SHA-256 is in the URL.
 
     Raises:
         NotFound: it is not stored, or it is no picture.

@@ -1,4 +1,4 @@
-"""The forms that start and stop the preview of a result."""
+"""Handles the forms that start and stop a preview: the project's application, run on a result."""
 
 import asyncio
 

@@ -1,4 +1,7 @@
-"""The previews that a board runs: at most one for each result. They stop with the board."""
+"""Runs the project's application on the files of a result, so that a reviewer can try it.
+
+Such a run is a preview. A board has at most one for each result, and they stop with the board.
+"""
 
 import asyncio
 from dataclasses import dataclass
@@ -19,7 +22,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class ShownPreview:
-    """What the page of a result offers."""
+    """What a result's page shows of its preview: the running application, and its start command."""
 
     started: AppPreview | None
     key: str = ""
@@ -45,7 +48,10 @@ class Previews:
         return None
 
     def show(self, inbox: BranchInbox, changes: JobChanges) -> ShownPreview | None:
-        """Return None if there is nothing to start or stop. This blocks."""
+        """Return a result's running preview, if any, and its start command, for the result's page.
+
+        Return None if no preview runs and none can be started. This does blocking IO, so call it in a thread.
+        """
         started, _ = self._started.get(_identify(inbox), (None, None))
         try:
             command = StartCommand.for_result(self._options.settings, changes)
@@ -57,9 +63,10 @@ class Previews:
             return ShownPreview(started, problem=str(error))
 
     async def start(self, inbox: BranchInbox, share: str = "") -> None:
-        """Start the preview of a result, in place of any that runs. It keeps the files of that one.
+        """Start the application on a result's files, after stopping that result's earlier preview.
 
-        `share` adds one of the ignored files that the earlier preview has lacked.
+        The git-ignored files that the user has shared with the earlier preview stay shared. `share` adds one
+        more, such as `.env`, which must be a file that the earlier preview has lacked.
         """
         from codeconvoy.orchestrator.actions.preview.running import AppPreview  # needs Linux
 

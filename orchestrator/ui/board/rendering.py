@@ -1,4 +1,4 @@
-"""Renders views as HTML. Every value passes the redactor, and is escaped."""
+"""Renders the board's pages from Jinja templates. Every value has its secrets removed, and is escaped."""
 
 import hashlib
 import re
@@ -113,14 +113,17 @@ _CODE_PARSER = MarkdownIt("zero", renderer_cls=_Renderer).enable(["backticks", "
 
 @lru_cache(512)
 def render_markdown(text: str, pictures: tuple[Attachment, ...] = ()) -> Markup:
-    """Return a text as HTML, with the stored pictures that it names. The caller has removed its secrets."""
+    """Render Markdown as HTML. An image is shown only if its path is among `pictures`.
+
+    The caller must have removed the text's secrets.
+    """
     if len(text) > MAX_RENDERED_CHARS:
         return Markup('<p class="text">{}</p>').format(text)
     return Markup(_PARSER.render(text, {"pictures": {picture.name: picture for picture in pictures}}))
 
 
 class Renderer:
-    """The templates of a board."""
+    """Renders the pages of one board from the Jinja templates, with secrets removed."""
 
     def __init__(self, redact: Redact, *, is_read_only: bool) -> None:
         self.redact = redact
@@ -197,5 +200,5 @@ class Renderer:
 
 
 def digest_of(content: str) -> str:
-    """Identify the content of a page, so that a browser need not apply what it shows already."""
+    """Return a short hash of a page's HTML, so that a browser can skip an update that changes nothing."""
     return hashlib.sha256(content.encode()).hexdigest()[:16]

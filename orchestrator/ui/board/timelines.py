@@ -1,4 +1,4 @@
-"""Keeps the timelines of the jobs on open pages up to date, from the `jobs` log."""
+"""Keeps the timelines of the jobs on open pages up to date, by reading the Kafka topic `jobs`."""
 
 import asyncio
 from dataclasses import dataclass
@@ -24,7 +24,7 @@ class _Reading:
 
 
 class Timelines:
-    """Reads each fact of a job once."""
+    """Caches the timelines of jobs, and extends each with only the job's new records from Kafka."""
 
     def __init__(self, fleet: Fleet) -> None:
         self._log = reader_of(fleet)
@@ -33,7 +33,9 @@ class Timelines:
         """By id and time of submission, since the id of a forgotten job can be used again."""
 
     async def of(self, job: JobState) -> Timeline:
-        """Return the timeline of a job. It lacks facts if the log is long or the broker is slow.
+        """Return a job's timeline, after waiting at most `WAIT_SECONDS` for its new records.
+
+        If reading takes longer, the timeline is still incomplete, and the reading goes on in the background.
 
         Raises:
             ConvoyError: reading the log has failed.

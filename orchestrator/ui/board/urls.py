@@ -16,7 +16,7 @@ class Query:
     values: Mapping[str, str]
 
     def url(self, **changed: object) -> str:
-        """Return the URL of the same page with other values. An empty one is left out."""
+        """Return the URL of the same page with some query parameters changed. "" removes a parameter."""
         values = {name: value for name, value in {**self.values, **changed}.items() if value != ""}
         return f"?{urlencode(values, errors='replace')}"
 
@@ -31,7 +31,10 @@ def result_url(job_id: str) -> str:
 
 
 def short_result_url(job_id: str) -> str:
-    """Return a path that fits into 80 columns, with a label, the board's address and its token."""
+    """Return a short path to a job's result, such as `/r/5f0c81`, for links in a terminal.
+
+    With a label, the board's address and its token, it still fits into 80 columns.
+    """
     return f"/r/{_part(job_id[:LINK_ID_CHARS])}"
 
 

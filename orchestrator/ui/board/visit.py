@@ -38,7 +38,10 @@ class PageView:
 
 @dataclass(frozen=True, slots=True)
 class Visit:
-    """One request, or one rendering of a live page."""
+    """What a page or a form's handler works with: the URL's values, the fleet, and the board's options.
+
+    There is one for each HTTP request, and for each update of a live page.
+    """
 
     options: BoardOptions
     session: FleetSession
@@ -65,7 +68,7 @@ class Visit:
         return int(text)
 
     async def jobs(self) -> Sequence[JobState]:
-        """Return the open and the recent jobs, with their families."""
+        """Return the open and the recent jobs, with their retries, follow-ups and updates."""
         return await self.session.jobs(self.offsets)
 
     async def family(self, job: JobState) -> Sequence[JobState]:
@@ -83,7 +86,10 @@ class Visit:
         return job
 
     async def task(self) -> tuple[JobState, TaskState]:
-        """Return the task that the URL names, by any id that it has had, or by the first characters."""
+        """Return the job and the task that the URL names.
+
+        The URL may have the task's id, that of an earlier task which it continues, or the start of either.
+        """
         job = await self.job()
         wanted = self.given["task"]
         if (state := job.tasks.get(wanted)) is not None:
@@ -96,7 +102,11 @@ class Visit:
         return job, matches[-1]
 
     async def from_log[T](self, name: Hashable, version: Hashable, read: Callable[[], Awaitable[T]]) -> T:
-        """Read something from Kafka once for each version. If the broker is unavailable, fail at once."""
+        """Return the value cached under `name`, or call `read` if its `version` has changed.
+
+        `read` reads from Kafka. If the broker is known to be unavailable, its error is raised instead,
+        without a wait.
+        """
 
         async def checked() -> T:
             self.session.check_broker()

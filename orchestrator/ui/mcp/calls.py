@@ -1,4 +1,4 @@
-"""Carries out the calls of tools, each within the time that an MCP client allows."""
+"""Carries out the MCP server's tool calls, each within the time that an MCP client allows."""
 
 import asyncio
 import json
@@ -36,10 +36,12 @@ class ToolCalls:
         return Delegate(self._defaults)
 
     async def answer(self, work: Callable[[ToolCalls], Awaitable[object]], began: float) -> str:
-        """Return the result of a call as JSON. `began` is when it arrived, by the event loop's clock.
+        """Run `work` for one tool call, and return its result as JSON.
+
+        The limit of `CALL_SECONDS` counts from `began`, the call's arrival by the event loop's clock.
 
         Raises:
-            ToolError: it has failed, or takes too long.
+            ToolError: `work` has failed, or takes too long.
         """
         try:
             async with asyncio.timeout_at(began + CALL_SECONDS):
@@ -53,7 +55,7 @@ class ToolCalls:
             raise ToolError(self._results.error(error)) from error
 
     async def start(self, goals: Sequence[str], budget: float | None, **options: Any) -> object:
-        """Launch a job, without waiting for its fleet."""
+        """Launch a job for the tool `start`, and return its id without waiting for a fleet to start."""
         return self._results.launched(await self._client.launch(goals, budget, **options))
 
     async def wait(self, job: str) -> object:

@@ -1,4 +1,7 @@
-"""The client of an agent that acts for its user. It applies the rules of `actions/delegation.py`."""
+"""The client through which the user's own coding agent starts and steers jobs over MCP.
+
+It applies the limits of `actions/delegation.py`, such as the budget of convoy.toml.
+"""
 
 import asyncio
 import dataclasses
@@ -39,7 +42,7 @@ LAUNCH_SECONDS = 600.0
 
 @dataclass(frozen=True, slots=True)
 class Launched:
-    """A job that is on its way to a fleet."""
+    """A job that a background process is submitting, and that the fleet may not have yet."""
 
     job_id: str
     spec: JobSpec
@@ -62,7 +65,10 @@ class Delegate(AsyncClient):
     async def launch(
         self, goals: Sequence[str], budget: float | None, /, **options: Unpack[JobOptions]
     ) -> Launched:
-        """Check a job, and have another process start it."""
+        """Build and validate a job, and have a background process submit it. Don't wait for that.
+
+        The same goals on the same commit get the same job id, so a repeated call starts no second job.
+        """
         settings = self._settings
         notes = list[str]()
 
@@ -79,10 +85,13 @@ class Delegate(AsyncClient):
         return Launched(job_id, spec, notes, is_repeated=not self._launches.begin(job_id, spec, key))
 
     async def wait_for_launch(self, job: str, seconds: float) -> Sequence[str]:
-        """Wait until a fleet has the job. If that takes longer, return the notes of its launch.
+        """Wait up to `seconds` for the background process that submits a job.
+
+        Return nothing if no such process is running any more. Otherwise return its progress notes, at least
+        one.
 
         Raises:
-            Unavailable: its launch has failed.
+            Unavailable: the process has failed, and the fleet does not have the job.
         """
         clock = asyncio.get_running_loop().time
         deadline = clock() + seconds
@@ -98,14 +107,17 @@ class Delegate(AsyncClient):
         return ()
 
     def take_notes(self, job_id: str) -> Sequence[str]:
-        """Return the notes of a job's launch once. They may warn of costs, or of a broker that forgets."""
+        """Return the notes from submitting a job on the first call, and nothing on later calls.
+
+        The notes may warn of costs, or of a broker that keeps no data.
+        """
         if job_id in self._noted or (launch := self._launches.find(job_id)) is None:
             return ()
         self._noted.add(job_id)
         return launch.notes
 
     def launches_beside(self, reports: Sequence[JobReport]) -> list[Launch]:
-        """Return the launches of the jobs that the fleet lacks."""
+        """Return the unfinished launches whose jobs are not among the fleet's `reports`."""
         known = {report.job_id for report in reports}
         return [launch for launch in self._launches.unfinished() if launch.job_id not in known]
 
@@ -120,7 +132,7 @@ class Delegate(AsyncClient):
             return inbox
 
     async def result_of(self, report: JobReport) -> BranchInbox | None:
-        """Return the result that a job is part of, if it has ended."""
+        """Return the result that a job is part of; None while the job is open."""
         if not report.has_ended:
             return None
         async with self._control.visit() as visit:
@@ -133,7 +145,10 @@ class Delegate(AsyncClient):
             return await read_diff(visit.fleet, None, self._directory, with_binary=False)
 
     async def tell_once(self, task_or_job: str, text: str, **chosen: Any) -> tuple[str, bool]:
-        """Return the job to wait for, and whether it had the text already, so that nothing was sent."""
+        """Send a message to a task or a job, unless the same text was sent to it already.
+
+        Return the id of the job to wait for, and True if the text was a repetition, so that nothing was sent.
+        """
         await self.wait_for_launch(task_or_job, LAUNCH_SECONDS)
         async with self._continuing, self._control.visit() as visit:
             job, task = await self._find_own(visit, task_or_job, prefers_task=True)

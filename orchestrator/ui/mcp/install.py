@@ -1,6 +1,7 @@
-"""Adds the plugin to Claude Code and Codex through their own commands, which keep the user's other settings.
+"""Installs codeconvoy's MCP plugin into Claude Code and Codex, for `convoy mcp --install`.
 
-Both read the same files. They get a copy that names this Python, since their PATH may lack `convoy`.
+It runs their own `plugin` commands, which keep the user's other settings. Both agents read one copy of the
+plugin's files. That copy starts the server with the path of this Python, since their PATH may lack `convoy`.
 """
 
 import json
@@ -30,7 +31,7 @@ def install_plugin() -> Iterator[str]:
     """Install or update the plugin for each agent on the PATH, and yield a line about each.
 
     Raises:
-        Unavailable: there is none, or one has refused. The other one is set up all the same.
+        Unavailable: neither agent is on the PATH, or one has failed. The other is set up all the same.
     """
     programs = {name: shutil.which(program) for name, (program, _) in _AGENTS.items()}
     if not any(programs.values()):

@@ -35,7 +35,10 @@ _WRITES = ToolAnnotations(destructive_hint=False, idempotent_hint=True)
 
 
 class _StrictServer(MCPServer[None]):
-    """Refuses unknown arguments. The SDK drops them, so a caller would believe that its `check` applies."""
+    """An MCP server that refuses a tool call with an unknown argument.
+
+    The SDK would ignore the argument, so a model that passes `check` would believe that its check is used.
+    """
 
     @override
     async def call_tool(self, name: str, arguments: dict[str, Any], *others: Any, **options: Any) -> Any:
@@ -47,7 +50,10 @@ class _StrictServer(MCPServer[None]):
 
 
 def make_server(directory: Path) -> MCPServer[None]:
-    """Return the server for a project's folder. In a sandbox it has no tools, so that no job starts jobs."""
+    """Return the MCP server for the project in `directory`.
+
+    Inside codeconvoy's sandbox the server has no tools, so that a job's agent can't start further jobs.
+    """
     if is_in_sandbox():
         return _StrictServer(NAME, version=version("codeconvoy"), log_level="WARNING")
     server = _StrictServer(

@@ -1,6 +1,8 @@
-"""Formats the results of tools: short, with a word on what was cut, and with foreign text kept apart.
+"""Formats the JSON that the MCP tools return to a model.
 
-All text of agents, commands and repositories is below the key `data`. The other keys are the server's own.
+Long texts and lists are shortened, and the key `cut` lists what was left out. All text from agents, commands
+and repositories is below the key `data`, so that the model can treat it as untrusted. The other keys are the
+server's own.
 """
 
 from collections.abc import Iterator, Sequence
@@ -59,7 +61,7 @@ type Json = dict[str, Any]
 
 
 class ToolResults:
-    """Formats results, without secrets."""
+    """Builds the JSON result of each MCP tool, with secrets removed."""
 
     def __init__(self, redact: Redact) -> None:
         self._redact = redact
@@ -161,9 +163,9 @@ class ToolResults:
     def job(
         self, report: JobReport, offset: int = 0, notes: Sequence[str] = (), inbox: BranchInbox | None = None
     ) -> Json:
-        """Format a job, with its most urgent goals first.
+        """Return a job's status for a model, with its most urgent goals first, from `offset` on.
 
-        `notes` are those of its launch, and `inbox` is the result that an ended job is part of.
+        `notes` are the notes from submitting the job. `inbox` is the result that an ended job is part of.
         """
         cut: list[str] = []
         current = inbox.goals_of_job(report.job_id) if inbox else ()
@@ -255,7 +257,7 @@ class ToolResults:
         return _result({"job": report.job_id, "task": ids[0]}, by_task[ids[0]])
 
     def diff(self, diff: JobDiff, offset: int) -> Json:
-        """Format a patch from the byte `offset` on, up to the end of a line if it is too long."""
+        """Return at most `PATCH_BYTES` of a patch, from the byte `offset` on, cut at a line's end."""
         whole = b"".join((diff.patch, *(draft.patch for draft in diff.drafts)))
         patch = self._redact(whole.decode(errors="replace")).encode()
         if offset > len(patch):

@@ -37,7 +37,7 @@ START_AGAIN = "Nothing was resolved. Take a side, or choose “Start again”, w
 
 @dataclass(frozen=True, slots=True)
 class ShownClash:
-    """A file that both sides have changed."""
+    """One conflicting file on the page of a conflict: the diff of each side, and the editor's text."""
 
     clash: Clash
     deleted_by: Side | None
@@ -98,7 +98,12 @@ async def find_conflict(visit: Visit) -> LoadedConflict:
 
 
 def version_of(opened: LoadedConflict, *, is_edited: bool = False) -> str:
-    """Identify what a person has seen of a conflict. An edit is merged with newer contents of its files."""
+    """Return a hash of a conflict's state, by which a form from an outdated page is refused.
+
+    The hash covers the round, the conflicting paths, and the workspace's version of those files. With
+    `is_edited` it leaves those versions out, since text that a person has edited is merged with newer
+    contents.
+    """
     paths = [clash.path for clash in opened.merged.clashes]
     entries = [] if is_edited else [opened.sides.ours.get(path) for path in paths]
     return ids.derived("conflict", opened.conflict.round, repr(paths), repr(entries))
@@ -110,10 +115,13 @@ def check_version(opened: LoadedConflict, form: Form) -> None:
 
 
 def edited_content(opened: LoadedConflict, form: Form, redact: Redact, clash: Clash) -> bytes:
-    """Return a form's content for a file, with what has landed meanwhile and the file's own line ends.
+    """Return the content that a person has typed into the conflict's form for the file `clash`.
+
+    Changes that have landed since the page was loaded are merged into that text, and the file's own line ends
+    are restored.
 
     Raises:
-        BadInput: the form lacks it, it can't be merged, or the file can't be edited in a browser.
+        BadInput: the form lacks the text, the merge fails, or the file can't be edited in a browser.
     """
     index = opened.merged.clashes.index(clash)
     problem = _why_not_editable(clash, redact)

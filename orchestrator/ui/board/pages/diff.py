@@ -1,4 +1,4 @@
-"""The diff on a page: the files that fit, and the line that the visitor comments on."""
+"""Builds the diff section of a page: one page of its files, and the line that is being commented on."""
 
 from bisect import bisect_right
 from collections.abc import Sequence
@@ -38,7 +38,7 @@ class DiffSection:
         return sum(file.removed for file in self.files)
 
     def anchor(self, file: FileDiff) -> str:
-        """Return the id of a file's element. That of a line adds the line's `key`."""
+        """Return the HTML id of a file's diff. The id of a line is this id plus the line's `key`."""
         return f"f{ids.derived('diff', self.name, file.path)[:8]}"
 
     @property
@@ -51,7 +51,11 @@ class DiffSection:
 
 
 def recipient_of(job: JobState, state: TaskState) -> GoalTask | None:
-    """Return who gets comments on the edits that a task has made or judges; None if nobody takes them."""
+    """Return the task that gets review comments on the edits shown for the task `state`.
+
+    That is the task itself, or the author whose edits it reviews or tests. Return None if that task takes no
+    messages, or was skipped or cancelled other than by a stop of its own.
+    """
     author = judged_author(job, state)
     is_over = not author.is_stopped and author.status in (TaskStatus.CANCELLED, TaskStatus.SKIPPED)
     if kind_of(author.task.work).takes_messages and not is_over:
@@ -62,7 +66,11 @@ def recipient_of(job: JobState, state: TaskState) -> GoalTask | None:
 def diff_section(
     visit: Visit, name: str, files: Sequence[FileDiff], wider: Sequence[FileDiff] = (), context: int = 0
 ) -> DiffSection:
-    """Return the wanted page of a diff. `wider` has the same files with `context` lines of context."""
+    """Return the section that shows a diff, with the page of `files` that the URL asks for.
+
+    `wider` has the same files with `context` unchanged lines around each hunk. It is used for the file that
+    the visitor has opened.
+    """
     starts = page_starts(files)
     opened = visit.given.get("file", "")
     place = next((index for index, file in enumerate(files) if file.path == opened), 0)

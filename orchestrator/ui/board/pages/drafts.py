@@ -1,7 +1,7 @@
 """Reads the edits of an unfinished goal for a page.
 
-A page never waits for a worker. It asks for a new draft and shows the stored one, and a live update brings
-the new one.
+A page never waits for a worker. It asks the worker for a new draft, and shows the last stored draft until a
+live update brings the new one.
 """
 
 from collections.abc import Hashable, Sequence
@@ -26,7 +26,7 @@ REQUEST_MS = 30_000
 
 
 async def read_goal_draft(visit: Visit, goal: GoalView, landed: Sequence[Change]) -> ResultDiff | None:
-    """Return the edits of a goal that have not landed; None if it has none."""
+    """Return the diff of the edits in a goal's drafts that have not landed; None without any."""
     if not goal.status.is_pending:
         return None
     authors = [author for author in goal.authors if author.state.status is not TaskStatus.DONE]
@@ -47,7 +47,11 @@ async def read_goal_draft(visit: Visit, goal: GoalView, landed: Sequence[Change]
 
 
 def draft_version(visit: Visit, state: TaskState) -> Hashable:
-    """Return a value that changes with a task's draft. Only the log `results` shows a new one."""
+    """Return a cache key that changes whenever a task may have a new draft.
+
+    A new draft changes nothing in the job's state, so the key includes the offset of the task's partition of
+    the `results` topic.
+    """
     partition = partition_of(state.task.task_id, visit.fleet.topics.partitions)
     return state.task.round, state.status, visit.offsets.results[partition]
 

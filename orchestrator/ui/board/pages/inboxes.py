@@ -1,4 +1,8 @@
-"""Reads the results of the user's branches for pages, and again only if a log or a branch has moved."""
+"""Reads the result of each branch for the board's pages, and caches it.
+
+A result is read again when the fleet's state or a git branch has changed, or every `BUSY_MS` while a job is
+open.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -20,7 +24,10 @@ async def read_result_of(visit: Visit, job: JobState) -> BranchInbox | None:
 
 
 async def is_quiet(visit: Visit) -> bool:
-    """Return whether no job is open. Otherwise a page may show cached results, and has to look again."""
+    """Return whether all jobs have ended, so that a page can be refreshed rarely.
+
+    While a job is open, a page may show a slightly outdated cached result, and has to be rendered again soon.
+    """
     return all(job.ended for job in await visit.jobs())
 
 

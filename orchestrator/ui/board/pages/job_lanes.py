@@ -1,4 +1,4 @@
-"""Reads the views of a job and its tasks with their history, for the lanes of a timeline."""
+"""Builds the rows, or lanes, of the timeline on a job's page, each with the history of one task."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -35,7 +35,7 @@ class TimelineLane:
 
     @property
     def usd(self) -> float:
-        """The cost of its task, and of the helpers that have no rows."""
+        """The cost of the lane's task, plus that of its reviews and tests while those are collapsed."""
         return self.task.usd + (0 if self.is_unfolded else sum(helper.usd for helper in self.helpers))
 
     @property
@@ -54,9 +54,10 @@ class TimelineLane:
 
 
 def lanes_of(view: JobView, page_size: int, result: BranchResult | None = None) -> list[TimelineLane]:
-    """Return a folded lane for each author, between the job's own first and last tasks.
+    """Return the rows of a job's timeline, with reviews and tests collapsed under their authors.
 
-    If they need several pages, the most urgent goals come first.
+    The planner and the preflight come first, then each task that edits for a goal, then other tasks such as
+    the final check. If there are more than `page_size` goals, the most urgent ones come first.
     """
     goals = attempts_of(view)
     if len(goals) > page_size:
@@ -87,7 +88,11 @@ def _as_in_result(goal: GoalView, result: BranchResult | None) -> GoalView:
 
 
 async def read_lanes(visit: Visit, view: JobView, folded: Sequence[TimelineLane]) -> list[TimelineLane]:
-    """Return the rows of these lanes. The URL names the one that is unfolded."""
+    """Return the rows to draw for the lanes `folded`, each with its task's history.
+
+    The lane whose task id is in the URL's parameter `open` is expanded: a row follows for each of its reviews
+    and tests.
+    """
     lanes = []
     for lane in folded:
         state = lane.task.state
@@ -109,7 +114,10 @@ async def read_view(visit: Visit, job: JobState) -> JobView:
 
 
 async def read_lane(visit: Visit, view: JobView, state: TaskState) -> TaskView:
-    """Return a task's view. Until a round has ended, only its transcript has the time of its start."""
+    """Return a task's view for the timeline, with the time at which its running agent started.
+
+    That time is read from the transcript, since the job's records have it only once the round has ended.
+    """
     task = state.task
     activity = view.observed.activities.get(state.task.task_id)
     if activity is None:

@@ -72,9 +72,11 @@ async def show(visit: Visit) -> PageView:
 
 
 async def read_allowed(visit: Visit) -> tuple[str, ...]:
-    """Return the patterns of the repositories that a visitor may name: the board's, or else a git worker's.
+    """Return the patterns of the repositories that a visitor may enter in the form for a new job.
 
-    Without a list, a visitor may name none, or the token would open every repository of this machine.
+    They are the board's CONVOY_ALLOW_REPOSITORIES or, if that is unset and the board starts no workers
+    itself, those of the git workers. Without any pattern a visitor may enter none, or the board's token would
+    open every repository on this machine.
     """
     if own := visit.options.settings.allow_repositories:
         return tuple(map(without_login, own))
@@ -94,7 +96,9 @@ async def _known_repositories(visit: Visit, allowed: tuple[str, ...]) -> list[st
 
 
 def job_of_form(form: Form, fleet: Fleet, allowed: tuple[str, ...] = ()) -> JobSpec:
-    """Return the job that the form asks for. A field that is not sent or not edited overrides nothing.
+    """Build the `JobSpec` from the submitted form for a new job.
+
+    A field that was not sent or not edited keeps its default, such as the one from convoy.toml.
 
     Raises:
         BadInput: a field is wrong, or the repository is missing or not `allowed`.

@@ -37,7 +37,7 @@ _ONLY_LAST_DIFF = "The diff has the goals that were applied last. For an earlier
 
 @dataclass(frozen=True, slots=True)
 class ShownResult:
-    """The pending work for a branch, or earlier work that was applied or dropped."""
+    """What the page of a result shows: a branch's pending work, or earlier applied or dropped work."""
 
     inbox: BranchInbox
     goals: Sequence[GoalView]
@@ -61,7 +61,7 @@ class ShownResult:
 
     @property
     def views(self) -> list[JobView]:
-        """The jobs that have worked on it, oldest first."""
+        """The jobs that have worked on the shown result, oldest first."""
         job_ids = {job.job_id for goal in self.goals for job in goal.jobs}
         job_ids |= {job.job_id for part in self.parts for job in part.jobs}
         if not self.is_earlier:
@@ -87,13 +87,20 @@ class ShownResult:
 
     @property
     def can_publish(self) -> bool:
-        """Whether to offer a pull request. Only a board with targets knows the remotes."""
+        """Whether the page offers the button that opens or updates a pull request.
+
+        It does once all jobs have ended, unless the work is merged or applied, or the clone is known to have
+        no remote. A board without `targets` can't know that.
+        """
         if not self.is_settled or self.is_merged or self.is_applied:
             return False
         return all(target.has_remote for target in self.targets)
 
     def find_filter(self, goal_id: str) -> GoalView | None:
-        """Return the goal to limit the diff to; None if it is unknown, or has become the whole result."""
+        """Return the goal whose changes alone the diff shows; None to show the whole result.
+
+        It is None if `goal_id` is unknown, or if that goal is ready and no other goal is pending.
+        """
         goal = next((goal for goal in self.goals if goal_id and goal.goal_id == goal_id), None)
         if goal is None or goal.status is not GoalStatus.READY:
             return goal
@@ -101,7 +108,10 @@ class ShownResult:
         return goal if has_others else None
 
     def target_for(self, goal: GoalView) -> ApplyTarget | None:
-        """Return where a goal would be applied alone; None if it is not ready, or is all that is left."""
+        """Return the working tree for a goal's button "Apply alone"; None to hide the button.
+
+        The button is hidden if the goal is not ready, needs an update, or is the only goal to apply.
+        """
         is_only_one = self.is_ready and len(self.inbox.to_apply) == 1
         if goal.status is not GoalStatus.READY or is_only_one or goal in self.inbox.to_update:
             return None
@@ -109,7 +119,11 @@ class ShownResult:
         return dict(zip(names, self.targets, strict=False)).get(goal.workspace)
 
     def offer(self, step: NextStep | None) -> Literal["update", "apply", "nothing"]:
-        """Choose the button. The step may be about something more urgent, so conflicts count too."""
+        """Choose the result's main button: "apply", "update", or "nothing" for no button.
+
+        `step` is the result's next step. Conflicts with the user's branch call for an update even if that
+        step is about something more urgent.
+        """
         plan = self.target.plan if self.target else None
         has_conflicts = plan is not None and bool(plan.conflicts)
         if has_conflicts or (step and step.kind is StepKind.UPDATE):

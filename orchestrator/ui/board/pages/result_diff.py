@@ -23,7 +23,7 @@ WAIT_SECONDS = 5.0
 
 @dataclass(frozen=True, slots=True)
 class ResultDiff:
-    """A diff that may take a while to read."""
+    """A diff for a page, or the fact that it is still being read, or the reason why it can't be."""
 
     section: DiffSection
     is_reading: bool = False
@@ -54,9 +54,11 @@ async def read_shown_diff(
     tips: Hashable = None,
     whole: Sequence[JobChanges] = (),
 ) -> ResultDiff:
-    """Return the diff of some changes. `tips` are the commits of the user on which its notes depend.
+    """Return the diff of `parts` for a page, waiting at most `WAIT_SECONDS` for each read.
 
-    If `parts` has only the changes since a review, `whole` has all, to find the writers of the other lines.
+    The diff is cached. `tips` are the commit ids that its notes depend on, such as the user's `HEAD`, so that
+    the cache is renewed when they move. If `parts` has only the changes since the last review, `whole` has
+    all changes, so that a comment on an older line still finds the agent that wrote it.
     """
     key = name, tuple((part.latest.job_id, tuple(change.number for change in part.own)) for part in parts)
     version = tips, tuple((part.workspace, len(part.changes), tuple(part.notes)) for part in parts)

@@ -110,7 +110,11 @@ async def show(visit: Visit) -> PageView:
 def conversation_of(
     task: Task, transcript: Sequence[TranscriptEntry], redact: Redact, unread: Sequence[UserMessage] = ()
 ) -> list[tuple[str, str, str]]:
-    """Return the kind, speaker and text of each entry. A message follows the prompt that delivered it."""
+    """Return a task's conversation for its page, as `(kind, speaker, text)` for each entry.
+
+    The goal comes first, then the transcript. Each message to the agent is inserted after the prompt that
+    delivered it. Messages in no prompt come last, and those in `unread` have the speaker `pending`.
+    """
     entries = [("goal", "goal", task.goal)] if task.goal else []
     pending = list(task.messages)
     for entry in transcript:

@@ -1,1 +1,1 @@
-"""Comments on lines and goals: the pending ones, their forms, and where a page shows each."""
+"""Review comments on a diff's lines or on goals: storing unsent ones, sending them, showing them."""

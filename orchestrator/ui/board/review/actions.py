@@ -1,4 +1,7 @@
-"""The forms of a review. Each is safe to send twice, and leaves the browser on its page."""
+"""Handles the forms that save, delete and send review comments.
+
+Each is safe to send twice, and leaves the browser on its page.
+"""
 
 from collections import defaultdict
 

@@ -21,7 +21,7 @@ logger = logging.getLogger(__name__)
 
 
 class PendingComment(msgspec.Struct, frozen=True):
-    """A comment that is not on the log yet."""
+    """A review comment that its writer has saved, but not yet sent to the goal's agent."""
 
     goal_id: str
     comment: ReviewComment
@@ -29,14 +29,17 @@ class PendingComment(msgspec.Struct, frozen=True):
 
 
 class PendingComments:
-    """The pending comments of a visitor, one in each file, with the contents of its attachments beside it."""
+    """Stores one visitor's unsent review comments in the cache directory.
+
+    Each comment is a JSON file, and its attachments are files beside it.
+    """
 
     def __init__(self, visit: Visit) -> None:
         owner = ids.derived("reviewer", visit.fleet.redis_prefix, visit.reviewer)
         self._directory = visit.fleet.cache / "comments" / owner
 
     def on(self, goal_ids: Collection[str]) -> list[PendingComment]:
-        """Return the comments on some goals, the oldest first."""
+        """Return the visitor's unsent comments on these goals, the oldest first."""
         found = []
         for path in self._directory.glob("*.json"):
             try:

@@ -12,19 +12,23 @@ MAX_QUOTED_CHARS = 300
 
 
 def quote_of(line: str) -> str:
-    """Shorten a line of a diff. It keeps its sign."""
+    """Return a diff line as a comment quotes it: its sign (`+`, `-` or space) and its stripped text.
+
+    The text is cut to `MAX_QUOTED_CHARS`.
+    """
     return line[:1] + line[1:].strip()[:MAX_QUOTED_CHARS]
 
 
 def is_quoted(line: str, comment: ReviewComment) -> bool:
-    """Return whether a line of a diff has the text that a comment quotes, with any sign."""
+    """Return whether a diff line has the text that a comment quotes, ignoring the leading `+` or `-`."""
     return quote_of(line)[1:] == comment.quote[1:]
 
 
 def follow_line(comment: ReviewComment, contents: Sequence[bytes]) -> int | None:
     """Return the number that a commented line has in the last version of its file; None if it is gone.
 
-    The line is followed from the latest version that has the quoted text at the comment's number.
+    `contents` are the file's versions, oldest first. The line is traced through the later edits, from the
+    latest version that has the quoted text at the comment's line number.
     """
     versions = [content.decode(errors="replace").split("\n") for content in contents]
     index = comment.line - 1
@@ -45,7 +49,11 @@ def follow_line(comment: ReviewComment, contents: Sequence[bytes]) -> int | None
 
 
 def row_of(comment: ReviewComment, rows: Sequence[DiffRow], line: int | None) -> DiffRow | None:
-    """Return the row of the `line` that `follow_line` has found, or else the nearest with the quoted text."""
+    """Return the row of a diff below which a comment is shown; None if there is none.
+
+    `line` is the commented line's present number, from `follow_line`. Without it, or for a comment on a
+    removed line, the nearest row with the quoted text is chosen.
+    """
     if line and not comment.is_on_removed_line:
         return next((row for row in rows if row.new == line), None)
     numbers = {row: row.old if comment.is_on_removed_line else row.new for row in rows}

@@ -1,4 +1,4 @@
-"""The comments on a page: the pending and the sent ones, each below its line or its goal."""
+"""Collects the review comments for a page, sent or not, and places each below its line or its goal."""
 
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
@@ -31,7 +31,7 @@ class ShownComment:
 
 @dataclass(frozen=True, slots=True)
 class ShownReview:
-    """The comments on the goals of a page."""
+    """The review comments on the goals of a page, both sent and unsent."""
 
     url: str
     """The address of its forms."""
@@ -55,22 +55,32 @@ class ShownReview:
 
     @property
     def reviewed_change(self) -> int:
-        """The last change that was seen when comments were last sent; 0 if none were, in this workspace."""
+        """The number of the last change that the page showed when comments were last sent.
+
+        The diff "Since the last review" starts after it. It is 0 if no comment was sent in this workspace.
+        """
         return max(
             (one.comment.change for one in self.sent if one.comment.workspace == self.workspace), default=0
         )
 
     def below(self, anchor: str, *rows: DiffRow | None) -> list[ShownComment]:
-        """Return the comments on a line, or on two lines that are side by side."""
+        """Return the comments to show below a row of the diff of the file `anchor`.
+
+        In the split view, `rows` are the two lines that are side by side.
+        """
         keys = dict.fromkeys(row.key for row in rows if row)
         return [one for key in keys for one in self.at_lines.get((anchor, key), ())]
 
     def of_goal(self, goal_id: str) -> list[ShownComment]:
-        """Return the comments on a goal, with those whose lines the page does not show."""
+        """Return the comments to show below a goal: all that are not placed at a line of a diff."""
         return [one for one in self.comments if one.goal_id == goal_id and not one.is_at_line]
 
     async def placed_in(self, visit: Visit, diffs: Sequence[DiffSection]) -> ShownReview:
-        """Put each comment on a line into the last diff that shows its file, which may have moved."""
+        """Return a copy in which each comment on a line is attached to its row in `diffs`.
+
+        If several diffs show the comment's file, the last one is used. A moved file is found by either path.
+        A comment whose line is not shown stays with its goal.
+        """
         shown = ((diff.anchor(one.file), one) for diff in diffs for one in diff.shown if one.rows)
         files = {path: (anchor, one) for anchor, one in shown for path in one.file.paths}
         comments = []
@@ -103,7 +113,11 @@ async def _find_row(visit: Visit, workspace: str, comment: ReviewComment, diff: 
 async def read_review(
     visit: Visit, jobs: Sequence[JobState], goal_ids: Collection[str], workspace: str = "", change: int = 0
 ) -> ShownReview:
-    """Return the comments on some goals of these jobs. The page of a result names its last change."""
+    """Return the sent comments on these goals, and the visitor's unsent ones.
+
+    `workspace` and `change` name the last change that the page shows. They are stored with the comments that
+    are sent from it.
+    """
     starting = [job for job in await visit.jobs() if job.purpose.is_follow_up]  # may have no workspace yet
     sent = sent_comments(list({job.job_id: job for job in (*starting, *jobs)}.values()), goal_ids)
     comments = {one.comment.id: ShownComment(one.goal_id, one.comment, one) for one in sent}
@@ -117,7 +131,7 @@ async def read_review(
 async def read_author_review(
     visit: Visit, author: GoalTask | None, diffs: Sequence[DiffSection]
 ) -> ShownReview | None:
-    """Return the comments for a page with the edits of one author."""
+    """Return the review comments on one task's goal, placed in `diffs`; None without a task."""
     if author is None:
         return None
     task = author.state.task

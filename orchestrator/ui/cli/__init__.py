@@ -57,7 +57,10 @@ def convoy(
 
 
 def commands_for(arguments: Sequence[str]) -> Sequence[str]:
-    """Return the commands that a command line needs. Importing all would take longer than most commands."""
+    """Return the names of the commands whose modules have to be imported for a command line.
+
+    Importing all of them would take longer than most commands run.
+    """
     first = arguments[0] if arguments else ""
     if first in ("", "--version", "--help", "-h"):
         return ()
@@ -117,8 +120,11 @@ def _read_places() -> list[Path]:
 
 
 def main() -> None:
-    """Run a command. Errors that are expected become a message and an exit code, never a traceback; what
-    a traceback of any other shows holds no secrets."""
+    """Run the `convoy` command line.
+
+    An expected error becomes a message and an exit code. Any other error prints a traceback, with its secrets
+    removed.
+    """
     set_up_output()
     try:
         if (status := forward_to_container(sys.argv[1:])) is not None:

@@ -1,4 +1,4 @@
-"""Shows how `convoy apply` or `convoy undo` checks and changes the user's branch."""
+"""The questions and the output of `convoy apply` and `convoy undo` when they change the user's branch."""
 
 from typing import NoReturn
 
@@ -24,13 +24,20 @@ lazy from codeconvoy.orchestrator.ui.cli.run.update import run_update
 
 
 def terminal_options(*, can_ask: bool) -> ApplyOptions:
-    """Return the options with which the check prints its output. Only a script gets conflict markers."""
+    """Return the `ApplyOptions` for a command that merges a result, and prints the check's output.
+
+    With `can_ask`, a conflict refuses the merge, so that an update can be offered. Otherwise, as in a
+    script, conflict markers are left in the files.
+    """
     check = ApplyCheck(checking_here(load_settings(), printed_log()), print_note)
     return ApplyOptions(check, leaves_conflicts=not can_ask, may_prompt=is_attended())
 
 
 def offer_update(refused: MergeRefused) -> NoReturn:
-    """Report a refused merge, and ask whether to update the result. The command fails in either case."""
+    """Print why `convoy apply` refused a merge, and offer to run `convoy update`.
+
+    Then exit with the refusal's code, since nothing was applied either way.
+    """
     status = report(refused)
     if typer.confirm("Update the result now? Its agents may be called.", err=True):
         run_update(refused.job_id, None, Output.TEXT)
@@ -38,13 +45,17 @@ def offer_update(refused: MergeRefused) -> NoReturn:
 
 
 async def check_adaptable(wanted: str | None, fleet: Fleet) -> None:
-    """Refuse `--adapt` unless a goal is named."""
+    """Raise `BadInput` for `--adapt` unless `wanted` is the id of a goal or a task."""
     if wanted is None or (await find_job_or_task(fleet.jobs(), wanted))[1] is None:
         raise BadInput("--adapt", "it needs the id of a goal", "`convoy status` lists the goals")
 
 
 def offer_to_adapt(refused: GoalRefused, output: Output, *, has_consent: bool) -> NoReturn:
-    """Have a goal carried before the others. It is not applied, since the user has not read its new form."""
+    """Offer to reorder a result so that a goal which can't be applied alone comes first.
+
+    With `has_consent`, or if the user agrees, an update runs in which the agents adapt their work. The
+    command then fails without applying the goal, since the user has not read its new diff.
+    """
     goal_id = refused.goal_id
     if not has_consent:
         status = report(refused)
@@ -57,7 +68,7 @@ def offer_to_adapt(refused: GoalRefused, output: Output, *, has_consent: bool) -
 
 
 def report_applied(applied: Applied, output: Output) -> None:
-    """Print the result, and exit with 1 if it has conflicts."""
+    """Print the outcome of merging into the user's branch, and exit with 1 if conflicts are left."""
     if output is Output.JSON:
         print_json(applied)
     else:

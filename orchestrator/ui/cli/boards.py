@@ -24,7 +24,11 @@ def fleet_board(
     check_job: Callable[[JobSpec], None] = allow_job,
     on_use: Callable[[], None] = lambda: None,
 ) -> Iterator[BoardLink]:
-    """Serve a board whose link other commands print. `check_job` raises if it may not start a job."""
+    """Serve the board in a background thread until the block ends, and yield its link.
+
+    The link is also written to the fleet's directory, so that other commands can print it. `check_job` raises
+    for a job that the board may not start. `on_use` is called whenever a visitor uses the board.
+    """
     with (
         listening(settings, check_job) as options,
         announced(options),
@@ -34,7 +38,10 @@ def fleet_board(
 
 
 async def show_link(submitting: Awaitable[str]) -> str:
-    """Return the id of a job once it is submitted. At a terminal, print its link if its fleet has a board."""
+    """Wait for a job to be submitted, print its link on the board, and return the job's id.
+
+    The link is printed only at a terminal, and only if a board is running.
+    """
     job_id = await submitting
     if is_interactive() and (link := announced_link(load_settings().data)) is not None:
         print_note(f"Board: {link.to(short_result_url(job_id))}")

@@ -27,7 +27,10 @@ class HelpSection(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """A function of a module in `commands/`. Its docstring is its help."""
+    """One command of `convoy`, named by its module in `commands/` and its function there.
+
+    The function's docstring is the command's help.
+    """
 
     module: str
     function: str

@@ -1,4 +1,4 @@
-"""Shows the output of sandboxed commands as text that can't steer a terminal."""
+"""Prints the output of sandboxed commands without the control characters that could steer a terminal."""
 
 import codecs
 import sys
@@ -31,7 +31,10 @@ def printed_log() -> CommandLog:
 
 @contextmanager
 def status_log(console: Console) -> Iterator[CommandLog]:
-    """Yield a log whose latest line stands on a terminal until the block ends."""
+    """Yield a `CommandLog` that shows only its latest line, which is erased when the block ends.
+
+    If `console` is not a terminal, nothing is shown.
+    """
     with Live(console=console, transient=True) if console.is_terminal else nullcontext() as live:
 
         def echo(chunk: bytes) -> None:

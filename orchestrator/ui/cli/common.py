@@ -56,7 +56,10 @@ def is_interactive() -> bool:
 
 
 def print_line(text: str) -> None:
-    """Print a result that may quote untrusted text. Only the terminal breaks it, so it can be copied."""
+    """Print text to stdout with its control characters made harmless, since it may be untrusted.
+
+    No line breaks are inserted, so that a command or a link can be copied.
+    """
     stdout().print(plain(text), soft_wrap=True)
 
 
@@ -67,7 +70,10 @@ def print_note(text: str) -> None:
 
 
 def wrapped(text: str, console: Console, indent: int = 0) -> str:
-    """Break the lines of a text between words, if it goes to a terminal, which would break them anywhere."""
+    """Wrap a text between words to the terminal's width; return it unchanged for a pipe.
+
+    The terminal itself would break lines inside words. Lines after the first are indented by `indent`.
+    """
     if not console.is_terminal:
         return text
     wrapper = textwrap.TextWrapper(
@@ -78,15 +84,16 @@ def wrapped(text: str, console: Console, indent: int = 0) -> str:
 
 
 def table_width() -> int | None:
-    """Return the columns that a table has; None in a pipe, unless COLUMNS is set."""
+    """Return the width that a table may take, in characters; None in a pipe, unless COLUMNS is set."""
     return shutil.get_terminal_size((0, 0)).columns or None
 
 
 def print_table(names: Sequence[str], rows: Iterable[Sequence[str]], *, cut: str = "") -> None:
-    """Print rows under the names of their columns. A narrow terminal shortens the column `cut`, or wraps.
+    """Print a table with the column headings `names`.
 
-    A table of rich would then lack whole columns, and cut the ids that are to be copied. A cell after the
-    last column is a note, which gets lines of its own.
+    If the terminal is too narrow, the column named `cut` is shortened, and any rest wraps. A table of the
+    library rich would drop whole columns, and cut the ids that users copy. An extra cell at the end of a row
+    is a note, which is printed below that row.
     """
     console = stdout()
     lines = [names, *rows]
@@ -113,7 +120,10 @@ def print_json(value: Any) -> None:
 
 
 def print_content(content: bytes, for_terminal: Callable[[bytes], Text]) -> None:
-    """Write what agents have made: byte for byte to a pipe, and escaped by `for_terminal` to a terminal."""
+    """Write a file or a patch to stdout: byte for byte to a pipe, but escaped to a terminal.
+
+    `for_terminal` does the escaping, since the content comes from agents.
+    """
     if sys.stdout.isatty():
         stdout().print(for_terminal(content), soft_wrap=True, end="")
     else:
@@ -122,7 +132,7 @@ def print_content(content: bytes, for_terminal: Callable[[bytes], Text]) -> None
 
 
 def text_json(name: str, content: bytes | None) -> dict[str, str | bytes | None]:
-    """Return a content for `print_json`: as text if it is UTF-8, else in base64."""
+    """Return the JSON keys `encoding` and `name` for some bytes: UTF-8 text if possible, else base64."""
     try:
         return {"encoding": "utf-8", name: None if content is None else content.decode()}
     except UnicodeDecodeError:
@@ -130,9 +140,9 @@ def text_json(name: str, content: bytes | None) -> dict[str, str | bytes | None]
 
 
 def not_empty(field: str, remedy: str) -> Callable[[str | None], str | None]:
-    """Return a callback that refuses an empty value of a parameter that has a default.
+    """Return a Typer callback that raises `BadInput` if an argument is the empty string.
 
-    A script whose variable is not set gives an empty one, and does not mean the default: it would cancel
+    `convoy cancel "$JOB"` passes one if the variable is not set. Using the default instead would cancel
     whichever job is the latest.
     """
 
@@ -145,7 +155,10 @@ def not_empty(field: str, remedy: str) -> Callable[[str | None], str | None]:
 
 
 def is_attended() -> bool:
-    """Whether a person has typed this command. Some CI systems provide a terminal, too."""
+    """Return whether a person can answer prompts: there is a terminal, and the variable CI is unset.
+
+    Some CI systems provide a terminal, too.
+    """
     return is_interactive() and not os.environ.get("CI")
 
 

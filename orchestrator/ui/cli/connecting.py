@@ -1,4 +1,7 @@
-"""Connects a command to its fleet, or to the copy that a stopped fleet has left."""
+"""Connects a command to its fleet, starting a stopped local fleet if necessary.
+
+A command that only reads may use the copy of its state that a stopped fleet has left on disk instead.
+"""
 
 import asyncio
 import os
@@ -27,11 +30,13 @@ def terminal_control(on_note: Callable[[str], None] = print_note) -> JobControl:
 
 @contextmanager
 def stored_fleet(*, writes: bool = False, may_linger: bool = True) -> Iterator[None]:
-    """Hold a `reserve_stored` on the fleet of this directory.
+    """Keep this directory's fleet available until the block ends, as `reserve_stored` does.
+
+    A stopped local fleet that has data is started for that.
 
     Args:
         writes: the command needs jobs to advance and branches to be published.
-        may_linger: at a terminal, the fleet stays for the next command.
+        may_linger: at a terminal, the fleet stays up for a while afterwards, for the next command.
     """
     with reserve_stored(load_settings(), print_note, writes=writes, lingers=may_linger and is_attended()):
         yield
@@ -47,7 +52,7 @@ def with_fleet[T](
     """Connect to the configured fleet, run `work`, and close the connection.
 
     Args:
-        prepares: the caller provides fleet and topics itself, as one that submits a job does.
+        prepares: the caller starts the fleet and creates its topics itself, as when it submits a job.
         writes: as for `stored_fleet`.
         may_linger: as for `stored_fleet`.
 
@@ -75,9 +80,10 @@ def with_fleet[T](
 
 
 def read_fleet[T](read: Callable[[Fleet], Awaitable[T]], *, may_linger: bool = True) -> T:
-    """Do what `with_fleet` does, but start nothing if the copy that a stopped fleet has left is enough.
+    """Run `read` on the copy of its state that a stopped fleet has left, so that nothing is started.
 
-    Otherwise `read` runs a second time, so it must print nothing before its last read.
+    If there is no such copy, or it lacks something, `read` is run on the fleet itself, by `with_fleet`. Since
+    `read` may so run twice, it must print nothing before its last read.
     """
     results: list[T] = []
 
@@ -93,7 +99,7 @@ def read_fleet[T](read: Callable[[Fleet], Awaitable[T]], *, may_linger: bool = T
 
 @contextmanager
 def noting_archive_reads(fleet: Fleet) -> Iterator[None]:
-    """Print one note on the delay if the command is replaying archived states."""
+    """Print "Reading old jobs from Kafka…" once if the block is slow because it reads archived jobs."""
 
     async def note() -> None:
         while True:

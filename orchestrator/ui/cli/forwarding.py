@@ -1,4 +1,7 @@
-"""Hands a plain command to the clone's container. Every command imports this, so it loads fast."""
+"""Runs a command such as `convoy status` in the container, if this clone's fleet is in one.
+
+Every command imports this module, so its imports have to stay fast.
+"""
 
 from collections.abc import Sequence
 
@@ -13,7 +16,7 @@ _OF_THIS_MACHINE = ("acl", "container", "help", "merge")
 
 
 def is_for_clone(arguments: Sequence[str]) -> bool:
-    """Return whether a command line needs the clone's fleet or a sandbox."""
+    """Return whether a command needs the clone's fleet or a sandbox, unlike `help` or `acl`."""
     match arguments:
         case [_, "--help" | "-h", *_] | ["mcp", "--install", *_]:
             return False

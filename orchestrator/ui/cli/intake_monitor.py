@@ -20,7 +20,11 @@ HANGING_POLL_SECONDS = 1_800.0
 
 
 class IntakeMonitor:
-    """An intake is healthy while its polls end. If they fail, a restart would not help."""
+    """Records the Prometheus metrics and the health of `convoy tickets`.
+
+    The process is unhealthy only if a poll hangs. A poll that fails does not count, since a restart would not
+    help.
+    """
 
     name = "tickets"
 
@@ -69,6 +73,9 @@ class IntakeMonitor:
 
 
 async def find_checked_jobs(jobs: Jobs, backlog: TicketBacklog) -> set[str]:
-    """Return the ids of the tickets' jobs that wait for the check. A group's record does not show that."""
+    """Return the ids of the running jobs of tickets whose edits are being checked, for a metric.
+
+    The jobs are loaded for this, since the group's record does not show it.
+    """
     running = [record.target.current.job_id for record in backlog.records.values() if record.step.is_running]
     return {job.job_id for job in await jobs.load(running) if is_being_checked(job)}

@@ -23,7 +23,11 @@ type Watch = Callable[[str], Awaitable[JobState]]
 
 @contextmanager
 def interruptible(job_id: str, then: Interrupted = Interrupted.GOES_ON) -> Iterator[None]:
-    """Print what becomes of the job if its watch is interrupted: it may go on, and cost money."""
+    """If the block that watches a job is interrupted, print what happens to the job.
+
+    On Ctrl-C that is the message `then`, since the job may go on and cost money. If Redis is lost, the
+    message is about the fleet.
+    """
     try:
         yield
     except asyncio.CancelledError:
@@ -41,11 +45,12 @@ def interruptible(job_id: str, then: Interrupted = Interrupted.GOES_ON) -> Itera
 async def attend(
     fleet: Fleet, submitting: Awaitable[str], watch: Watch, then: Interrupted, show_end: Watch
 ) -> JobState:
-    """Watch a job from its submission to its end.
+    """Submit a job and `watch` it until it ends, and handle Ctrl-C and other signals meanwhile.
 
-    A fleet on demand stops with its commands. There, SIGINT, SIGTERM and SIGHUP cancel the job, which
-    publishes what has landed, and `show_end` follows when it has. A further Ctrl-C ends the wait.
-    Only SIGINT cancels a job that waits for a person: the other signals also come at a reboot.
+    If `then` is `GOES_ON`, as on a standing fleet, a signal leaves the job running. A fleet on demand stops
+    with its commands, so there SIGINT, SIGTERM and SIGHUP cancel the job. The job publishes what has landed,
+    and `show_end` then prints its summary. A further Ctrl-C ends the wait for that. A job that waits for a
+    person is cancelled only by SIGINT, since the other signals also come at a reboot.
 
     Raises:
         typer.Exit: the job was interrupted. The exit code is 128 plus the signal's number.

@@ -63,7 +63,7 @@ class Notification:
 
 
 def notifications_of(job: JobState) -> Iterator[Notification]:
-    """Yield the end of a job, or else all that it needs of a person now."""
+    """Yield one notification if a job has ended, or else one for each request to a person."""
     view = JobView(job)
     name = f"Job {job.job_id[:SHORT_ID]}"
     if job.ended:
@@ -77,7 +77,7 @@ def notifications_of(job: JobState) -> Iterator[Notification]:
 
 
 async def read_payload(fleet: Fleet, notification: Notification, job: JobState) -> dict[str, Any]:
-    """Return the input of the user's command."""
+    """Return the JSON object that the command in CONVOY_NOTIFY gets on its standard input."""
     described = job_json(JobView(job), now_ms(), await read_ended_result(fleet, job))
     return {
         "event": notification.event,
@@ -88,7 +88,10 @@ async def read_payload(fleet: Fleet, notification: Notification, job: JobState) 
 
 
 class Notifier:
-    """Notifies of each event once. Commands run in the background, one after the other."""
+    """Rings the terminal's bell and runs CONVOY_NOTIFY, once for each event of a job.
+
+    The commands run in the background, one after the other.
+    """
 
     def __init__(self, fleet: Fleet, environment: Mapping[str, str]) -> None:
         self._fleet = fleet
@@ -101,7 +104,10 @@ class Notifier:
         self._sending = asyncio.Lock()
 
     def update(self, job: JobState, *, is_new: bool = False) -> None:
-        """Notify of what is new in a job. A job that has ended before the first call must be `is_new`."""
+        """Send the notifications for a job's state that have not been sent yet.
+
+        If a job has already ended when it is first seen, nothing is sent unless `is_new` is set.
+        """
         known = self._facts.get(job.job_id)
         self._facts[job.job_id] = job.facts
         if known == job.facts or (known is None and job.ended and not is_new):

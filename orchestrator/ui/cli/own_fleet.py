@@ -1,4 +1,4 @@
-"""The messages for an interrupted watch, which depend on the kind of the job's fleet."""
+"""The messages on what happens to a job when its watch is interrupted, or its fleet stops."""
 
 from collections.abc import Iterable
 from enum import StrEnum
@@ -10,7 +10,7 @@ from codeconvoy.schemas.job.state import JobState
 
 
 class Interrupted(StrEnum):
-    """What becomes of a job if the command that watches it is interrupted, as a message."""
+    """The message to print when a watch is interrupted: whether the job goes on, and what to run."""
 
     GOES_ON = "Job {job} is still running. Watch it: {convoy} watch {job}\nCancel it: {convoy} cancel {job}"
     IS_KEPT = "Interrupted. Edits are kept, and nothing more is spent until you run: {convoy} retry {job}"
@@ -38,7 +38,10 @@ FATES = {
 
 
 def open_job_lines(jobs: Iterable[JobState]) -> list[str]:
-    """Return how to go on with the jobs that a stopped fleet leaves open, with one line for each group."""
+    """Return a message on how to continue each job that a stopped fleet has left open.
+
+    The jobs of one group share one message.
+    """
     return list(dict.fromkeys(_describe_open(job) for job in jobs if not job.ended))
 
 

@@ -1,4 +1,8 @@
-"""Keeps the lines above the live view few: routine notes pass by on one line, and stay among its notes."""
+"""Prints the notes of a starting job so that few lines remain above the live view.
+
+Each routine note overwrites the one before on a single line. The live view's page of notes still has them
+all.
+"""
 
 import re
 import sys
@@ -14,7 +18,11 @@ _LAST_CLAUSE = re.compile(r"[.,:;] (?!.*[.,:;] ).*")
 
 
 class Preamble:
-    """Prints the notes of a job that is starting. Unless it `is_brief`, it prints all of them."""
+    """Prints the notes of a job that is starting.
+
+    With `is_brief`, a `Routine` note is shown only until the next note replaces it. Otherwise every note
+    stays.
+    """
 
     def __init__(self, *, is_brief: bool) -> None:
         self.is_brief = is_brief

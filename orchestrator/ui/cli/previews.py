@@ -1,4 +1,4 @@
-"""Runs the preview of `convoy shell --start` until its command ends, and prints its links."""
+"""Runs the project's application for `convoy shell --start`, and prints the links to it."""
 
 import asyncio
 import os
@@ -24,7 +24,11 @@ _NAME_BRANCH = "Name a branch: convoy shell --start --ref BRANCH"
 
 
 def preview_result(settings: Settings, command: str, prepare: str | None, files: Sequence[str] = ()) -> int:
-    """Follow the result of the current branch. `command` and `prepare` replace those of the project."""
+    """Run the application on the current branch's result, and return its exit code.
+
+    It is restarted whenever the result changes. `command` and `prepare`, if given, replace those of
+    convoy.toml. `files` are git-ignored files to share with the application.
+    """
     if is_deployed(settings):
         raise BadInput("--start", "it follows only the results of a local fleet", _NAME_BRANCH)
 

@@ -1,4 +1,4 @@
-"""The help of `convoy`: a short list of commands, and values by their names (`--check COMMAND`)."""
+"""The short help of `convoy` itself, and the placeholders in all help, such as `--check COMMAND`."""
 
 from typing import Any, override
 
@@ -18,7 +18,10 @@ Without an id, a command acts on the agents' work for your current branch.
 
 
 class RootCommand(TyperGroup):
-    """The root command. It names the values of all commands below it."""
+    """The top-level `convoy` command, whose help lists only the everyday commands.
+
+    It also gives every option and argument of its subcommands a placeholder, as in `--metrics-port PORT`.
+    """
 
     @override
     def format_help(self, ctx: Any, formatter: Any) -> None:

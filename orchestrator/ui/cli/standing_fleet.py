@@ -1,4 +1,4 @@
-"""Runs the local fleet in the foreground, with a live view or lines."""
+"""Runs the fleet of `convoy up` in the foreground, and shows its processes as a live table or as lines."""
 
 import asyncio
 import os
@@ -145,7 +145,7 @@ async def _report_open(fleet: Fleet, console: Console) -> None:
 
 
 class _StatePrinter:
-    """Prints changes as lines, if there is no live view."""
+    """Prints a line whenever a process of the fleet changes its state, if there is no live table."""
 
     def __init__(self, console: Console, *, is_live: bool) -> None:
         self.console = console
@@ -181,9 +181,10 @@ class _StatePrinter:
 
 
 def fleet_view(children: Sequence[Child]) -> Group:
-    """Render the problems, then a line for each process, and for each component if it has several.
+    """Render the live table of `convoy up`: a row for each process, and for each of its components.
 
-    In the table, a long problem would leave no room for the names.
+    The problems of the processes are listed above the table. In a column, a long one would leave no room for
+    the names.
     """
     problems: list[Text] = []
     table = Table(box=None, header_style="bold", expand=False)

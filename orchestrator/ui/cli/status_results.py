@@ -47,7 +47,10 @@ def results_json(*, has_workers: bool) -> dict[str, object]:
 
 
 def show_results(*, has_workers: bool) -> str:
-    """Print the results. Return the page of the board that shows the current branch's."""
+    """Print the results for `convoy status`, and return the board's path for the current one.
+
+    The path is `/` if the current branch has no pending result.
+    """
 
     async def read(fleet: Fleet) -> Sequence[BranchInbox]:
         in_view = await jobs_in_view(fleet.jobs(), Path.cwd())

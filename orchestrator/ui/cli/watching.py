@@ -85,7 +85,11 @@ type Show = Callable[[JobView | None, JobView], None]
 
 
 def exit_with(job: JobState, ci: CiState | None = None) -> None:
-    """Exit with 1 unless all is done. Green CI makes up for a failed push, but not for unfinished work."""
+    """Exit with 1 unless a job has succeeded and, if `ci` is given, its pull request has passed CI.
+
+    A job that has failed only in its push counts as a success once CI has passed. One with unfinished work
+    does not.
+    """
     is_done = job.status is JobStatus.SUCCEEDED
     if ci is not None:
         link = job.published.pull_request if job.published else None
@@ -95,7 +99,11 @@ def exit_with(job: JobState, ci: CiState | None = None) -> None:
 
 
 async def show_ci(fleet: Fleet, job: JobState, output: Output, *, is_verbose: bool) -> CiState | None:
-    """If CI is the last check of an ended job, wait for its verdict. All lines of JSON are about that job."""
+    """If CI is the last check of an ended job, wait for CI, print its verdict, and return its state.
+
+    Otherwise return None. Jobs that the fleet starts meanwhile to fix CI are shown as text, but not as JSON,
+    so that every line of JSON is about `job`.
+    """
 
     async def show(job_id: str) -> None:
         if output is Output.TEXT:
@@ -125,12 +133,16 @@ async def show_to_end(
     has_own_summary: bool = False,
     shows_branch: bool = False,
 ) -> JobState:
-    """Show a job until it has ended, and return it. The end of an `is_new` job is always notified of.
+    """Watch a job until it has ended, print its summary, and return the job.
 
-    A new job `is_joined` if this command has not submitted it, so that its first events may be old.
-    A caller that `has_own_summary` gets one only if the job does not succeed. A live view that
-    `shows_branch` may stay after the job's end, as `follow_branch` decides. The user can retry,
-    drop and add goals there, so the job is then returned with the status of all that work.
+    The job is shown in the live view, as lines, or as JSON.
+
+    Args:
+        is_new: the job has just started, so its end causes a notification even if it has ended already.
+        is_joined: the job is new, but this command has not submitted it, so its first events may be old.
+        has_own_summary: the caller reports a success itself, so only a failure gets a summary.
+        shows_branch: the live view shows all jobs of the branch, and may stay open after this job's end.
+            The user can retry, drop and add goals there, so the returned job has the status of all that work.
 
     Raises:
         typer.Exit: the user has detached, and the job goes on.
@@ -195,7 +207,11 @@ async def _read_applied(fleet: Fleet, job_id: str) -> Collection[str]:
 async def print_end(
     fleet: Fleet, ended: JobState, live: LiveView | None, *, has_shown_branch: bool, is_brief: bool
 ) -> JobState:
-    """Sum up what a watch has shown, and return the job with the status of that."""
+    """Print the summary at the end of a watch, and return the job with the status to exit with.
+
+    If the live view has shown the whole branch, that status covers later jobs too, such as a retry that the
+    user has started there. The summary is then that of the branch's result, if there is a later job.
+    """
     inbox = await read_ended_result(fleet, ended, Path.cwd())
     # A pull request's verdict is that of CI, which the caller waits for.
     shown = inbox.seen_from(ended) if inbox and has_shown_branch and not asks_for_ci(ended) else None
@@ -276,7 +292,7 @@ def show_job(wanted: str, output: Output) -> None:
 
 
 def offer_review(job: JobState, output: Output, *, is_verbose: bool) -> None:
-    """End the summary of the live view with the way back to it."""
+    """Print the command that reopens the live view, if that was used and there is work to review."""
     if has_live_view(output, is_verbose=is_verbose) and is_worth_review(job):
         stdout().print(named_row("review", REVIEW_COMMAND))
 
@@ -339,12 +355,13 @@ async def follow(
     on_pilot: Callable[[JobState], Awaitable[None]] | None = None,
     on_standstill: Callable[[str], None] | None = None,
 ) -> JobState:
-    """Poll a job until it has ended, and show it when something has changed.
+    """Poll a job in Redis until it has ended, call `show` whenever it has changed, and return it.
 
-    A job that `is_live` is shown after every poll, and with the costs of its tasks. `on_pilot` is called
-    once, before a campaign is shown that waits after its pilot. The reason for a long wait is printed,
-    unless `on_standstill` takes it. That gets an empty text when the job goes on, and no ordinary waits,
-    which a screen shows by itself.
+    Args:
+        is_live: call `show` after every poll, and read the job's timeline for it.
+        on_pilot: called once, before `show`, when a campaign waits for the approval of its pilot.
+        on_standstill: gets the reason if the job makes no progress for long, and "" when it goes on. It does
+            not get ordinary waits, such as a running check. Without it, both are printed to stderr.
 
     Raises:
         Unavailable: the job does not reach the projection.

@@ -1,4 +1,4 @@
-"""`convoy audit`: compares everything with the log of proposals."""
+"""`convoy audit`: checks the fleet's files, events, jobs and commits against the topic of proposals."""
 
 import typer
 from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeElapsedColumn

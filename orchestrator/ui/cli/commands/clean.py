@@ -1,4 +1,4 @@
-"""`convoy clean`: shows what data and caches take, and removes what no open job needs."""
+"""`convoy clean`: shows the disk use of data and caches, and removes what no open job needs."""
 
 from collections.abc import Sequence
 from typing import Annotated

@@ -15,7 +15,7 @@ def container(
     """Run a command and its fleet in Podman or Docker, on a machine without the sandbox.
 
     The container has this repository, your keys and your git identity. Its image is built at the first use.
-    On a Mac, the commands in this clone then go there without the word `container`.
+    On a Mac, later commands in this clone then run in the container even without the word `container`.
 
     ```sh
     convoy container run "Add type hints to storage"

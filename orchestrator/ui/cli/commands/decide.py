@@ -27,8 +27,9 @@ Comment = Annotated[
 def approve(task: TaskId = None, comment: Comment = "", output: OutputOption = Output.TEXT) -> None:
     """Accept a change after a split vote, or a new version of one that you have rejected.
 
-    `convoy task show TASK` shows the votes, and with `--diff` the change. With a job's id, accept its
-    plan, or let it go on after its pilot. With a group's name, do the latter, and watch the group.
+    `convoy task show TASK` shows the votes, and with `--diff` the change. With a job's id, start the job's
+    plan, or let a campaign go on after its pilot. With a group's name, approve the group's pilot, and watch
+    the group.
 
     ```sh
     convoy approve

@@ -29,9 +29,9 @@ _POLL_SECONDS = 0.1
 def down() -> None:
     """Stop the fleet of this directory, as Ctrl-C would.
 
-    A fleet on demand first cancels its jobs, which publish what is ready. The jobs of `convoy up` stay
-    open. In both cases, `convoy retry` continues them. Groups and tickets only pause until the next start.
-    A job that waits for you pauses until you answer.
+    If a command such as `convoy run` has started the fleet, its jobs are cancelled first, and publish what is
+    ready. If `convoy up` has started it, its jobs stay open. In both cases, `convoy retry` continues them.
+    Groups and tickets only pause until the next start. A job that waits for you pauses until you answer.
 
     ```sh
     convoy down

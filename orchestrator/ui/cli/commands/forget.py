@@ -72,9 +72,10 @@ def forget(
 ) -> None:
     """Erase a workspace from Redis, and with --topics from Kafka.
 
-    Kafka can't delete single records. Without --topics they stay, with a mark that keeps any rebuild from
-    restoring them. A new job may use the name once the old branch is deleted. With --topics, this machine's
-    caches of repositories and a local fleet's logs are erased, too. Git branches and backups stay.
+    Kafka can't delete single records. Without --topics the workspace's records stay in Kafka, with a marker
+    that keeps any rebuild from restoring them. A new job may use the workspace's name once its old result
+    branch is deleted. With --topics, this machine's caches of repositories and a local fleet's logs are
+    erased, too. Git branches and backups stay.
 
     ```sh
     convoy forget docutils-head-1a2b3c4d

@@ -1,4 +1,7 @@
-"""Lists `convoy merge` among the commands. It is run without them: see `merge_command`."""
+"""Registers `convoy merge`, so that the help lists it.
+
+The command itself is in `merge_command`, which normally runs without loading the other commands.
+"""
 
 import typer
 
@@ -6,7 +9,7 @@ from codeconvoy.orchestrator.merge_command import DESCRIPTION, run
 
 
 def merge(context: typer.Context) -> None:
-    """Pass the arguments on unchanged."""
+    """Pass the unparsed arguments to `merge_command`, and exit with its code."""
     raise typer.Exit(run(context.args))
 
 

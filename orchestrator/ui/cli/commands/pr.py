@@ -1,4 +1,4 @@
-"""`convoy pr`: gives the feedback on a pull request to its agents, and merges or closes those of a group."""
+"""`convoy pr`: has agents fix the feedback on pull requests, and merges or closes pull requests."""
 
 import math
 from typing import Annotated
@@ -65,11 +65,12 @@ def fix(
     """Have agents fix the review comments and failed CI results of a pull request.
 
     A comment on a line goes to the agent that wrote the line, in its own conversation. The fix passes the
-    job's reviews and check, is pushed, and the comment gets a reply. With --watch, the base is merged
-    into the pull request when it is next, if the two conflict. This command does not merge the pull request.
+    job's reviews and check, is pushed, and the comment gets a reply. With --watch, a pull request that
+    conflicts with its base gets a merge of that base when its turn comes. This command does not merge the
+    pull request.
 
-    The fleet does this work. Ctrl-C ends it; if the terminal is killed, it goes on until `convoy cancel`.
-    With a group and --watch, each open pull request gets an equal share of --budget.
+    The fleet does this work. Ctrl-C ends the work; if the terminal is killed, the work goes on until
+    `convoy cancel`. With a group and --watch, each open pull request gets an equal share of --budget.
 
     The exit code is 0 if nothing is left to fix or the pull request has ended, else 1.
 
@@ -102,13 +103,15 @@ def fix(
 def merge(group: GroupArgument, yes: YesOption = False, output: OutputOption = Output.TEXT) -> None:
     """Merge the pull requests of a group or a job that are green and finished, if the forge allows it.
 
-    They are listed first, and you are asked. Exactly the listed commits are merged, with your token and each
-    repository's default method, or one that its rulesets allow. No rule of the forge is bypassed.
+    The pull requests are listed first, and you are asked. Exactly the listed commits are merged, with your
+    token and each repository's default method, or one that its rulesets allow. No rule of the forge is
+    bypassed.
 
-    They join the fleet's merge queue, which runs the local check on each together with its base and those
-    ahead of it. One that fails is left out. If the forge has its own queue, they are added to that instead.
+    The pull requests join the fleet's merge queue, which runs the local check on each, merged with its base
+    and with those ahead of it. A pull request that fails this check is left out. If the forge has its own
+    merge queue, they are added to that instead.
 
-    The exit code is 1 if one is left out, unless its target is dropped.
+    The exit code is 1 if a pull request is left out, unless its target is dropped.
 
     ```sh
     convoy pr merge httpx
@@ -119,12 +122,12 @@ def merge(group: GroupArgument, yes: YesOption = False, output: OutputOption = O
 
 
 def close(group: GroupArgument, yes: YesOption = False, output: OutputOption = Output.TEXT) -> None:
-    """Cancel the open work of a group, and close its pull requests, or close that of one job.
+    """Close the pull request of a job, or cancel a group's open work and close all its pull requests.
 
-    They are listed first, and you are asked. Their branches stay. The pull request of a dropped target is
-    closed only if you name that target.
+    The pull requests are listed first, and you are asked. Their branches stay. The pull request of a dropped
+    target is closed only if you name that target.
 
-    The exit code is 1 if one stays open, unless its target is dropped.
+    The exit code is 1 if a pull request stays open, unless its target is dropped.
 
     ```sh
     convoy pr close httpx

@@ -1,4 +1,4 @@
-"""`convoy prune`: deletes what has long been finished."""
+"""`convoy prune`: deletes the records of jobs and workspaces that were finished long ago."""
 
 import asyncio
 import signal
@@ -49,8 +49,8 @@ def prune_history(
     """Delete finished work from Kafka, Redis and the caches.
 
     Open jobs, pending results, open pull requests, the budgets of groups and today's spending stay. Kafka
-    deletes only the beginning of a partition, so the command names what holds later records back. The fleet
-    keeps running, and git branches stay.
+    can delete only the beginning of a partition, so a record that stays also keeps all later ones. The
+    command names the work that does so. The fleet keeps running, and git branches stay.
 
     ```sh
     convoy prune --older-than 90d --dry-run

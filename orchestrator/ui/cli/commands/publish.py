@@ -1,4 +1,4 @@
-"""`convoy publish`: publishes the work of a job that has ended without it."""
+"""`convoy publish`: writes a job's changes to its result branch again, as after a refused push."""
 
 from typing import Annotated
 
@@ -25,8 +25,8 @@ def publish_job(
 ) -> None:
     """Publish a job's work again, after a refused push or a deleted branch.
 
-    If the job has a pull request, or with `--pr`, that is opened or updated, too. With a group's name, each
-    target is published unless it is clean, dropped, merged or closed.
+    If the job has a pull request, or you pass `--pr`, the pull request is opened or updated, too. With a
+    group's name, each target is published unless it is clean, dropped, merged or closed.
 
     The exit code is 0 if each branch is up to date, else 1.
 

@@ -168,18 +168,18 @@ def apply_job(
         ),
     ] = False,
 ) -> None:
-    """Merge the result of the current branch, of one job or of one goal into that branch.
+    """Merge the agents' work into your current branch: the whole result, one job, or one goal.
 
-    If the merged files have not passed the job's check, it runs first. If they fail it, your branch stays as
-    it is, and `convoy update` has the agents adapt their work. The same is true of a conflict at a terminal.
-    In a script, conflicts are left as git leaves them, and the exit code is then 1. The check of every
-    other convoy.toml runs too.
+    If the merged files have not passed the job's check, the check runs first. The check of every other
+    convoy.toml runs too. If the files fail, your branch stays as it is, and `convoy update` has the agents
+    adapt their work. At a terminal, the same is true of a conflict. In a script, conflicts are left as git
+    leaves them, and the exit code is then 1.
 
     If the result also has the work of other jobs, or builds on commits that your branch lacks, you are asked
     at a terminal. Nothing is done if the merge would touch uncommitted work.
 
-    With the id of a goal, only that goal is applied, and the others stay pending. An applied goal never
-    returns by itself. If you have removed it since, its id brings it again.
+    With the id of a goal, only that goal is applied, and the others stay pending. If you apply a goal and
+    then remove its code, `convoy apply` does not bring it back, but `convoy apply GOAL` does.
 
     ```sh
     convoy apply

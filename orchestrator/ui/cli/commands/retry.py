@@ -43,8 +43,11 @@ def retry_job(
     """Continue the unfinished tasks of a job, or one task.
 
     Coding agents continue from their edits and conversations. If no fleet is running, one is started.
-    The job keeps its limits, unless you give others. An agent, model or effort that has come from convoy.toml
-    follows that file. Another agent gets the edits, the goal with its messages, and the last report.
+
+    The job keeps its limits, unless you give others. An agent, model or effort that came from convoy.toml is
+    read from that file again. If the agent changes, the new one gets the edits, the goal with its messages,
+    and the last report.
+
     With a group's name, all its unfinished targets continue, and --budget is the group's new total.
 
     The exit code is 0 if all work is done, else 1. For a task of a running job, the command doesn't wait.

@@ -1,4 +1,4 @@
-"""`convoy shell`: the sandbox of a check, for a person."""
+"""`convoy shell`: lets the user run a shell or a command in the sandbox in which checks run."""
 
 import asyncio
 import os
@@ -56,8 +56,8 @@ def shell(
 ) -> None:
     """Open a shell in the sandbox of checks, or run a command or a result's application there.
 
-    It has a fresh checkout, the result of `prepare`, the project's services, and no network. Changes are
-    discarded at its end. The exit code is the command's.
+    The sandbox has a fresh checkout, what `prepare` has installed, the project's services, and no network.
+    Changes are discarded when the shell ends. The exit code is the command's.
 
     With --start, COMMAND defaults to `start` of convoy.toml, and is restarted whenever the result changes.
     With --ref or --include-uncommitted, it runs on those files instead.

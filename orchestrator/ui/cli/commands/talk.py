@@ -65,9 +65,9 @@ class MessageOptions:
 def tell_agent(task: Recipient = None, text: TextArgument = None, *, options: MessageOptions) -> None:
     """Send a message to the agent of a task, or a rule to all agents of a job.
 
-    A finished agent continues in its own conversation. If its job has ended, that is a new job, which this
-    command watches. The exit code is then 0 if it succeeded, else 1. A rule also reaches the job's later
-    agents, and those of its retries. With a group's name, it reaches all of its jobs.
+    A finished agent continues in its own conversation. If its job has ended, the message starts a new job,
+    which this command watches. The exit code is then 0 if that job succeeded, else 1. A rule also reaches the
+    job's later agents, and those of its retries. With a group's name, the rule reaches all jobs of the group.
 
     ```sh
     convoy tell 5f0c81 "Keep the old name as an alias"

@@ -1,4 +1,4 @@
-"""`convoy undo`: takes the changes of a job or a goal back, by a change of its own."""
+"""`convoy undo`: takes a job or a goal out of the result, by a new change that reverts its changes."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -50,7 +50,7 @@ def undo_job(
     A stopped goal that you drop is left out of `convoy status`, and of a retry of its job.
 
     No agent is called without your consent. If other goals need the dropped one, you are asked at a terminal,
-    and a script is refused unless it has `--adapt`. `convoy retry GOAL` takes a drop back.
+    and a script is refused unless it has `--adapt`. `convoy retry GOAL` restores a dropped goal.
 
     ```sh
     convoy undo

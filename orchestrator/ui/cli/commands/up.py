@@ -71,8 +71,8 @@ def up(
 ) -> None:
     """Start a fleet on this machine, until you press Ctrl-C or run `convoy down`.
 
-    Kafka and Redis are started too, unless they are set. Commands that you run in the same directory, or
-    anywhere in the same git repository, find the fleet.
+    Kafka and Redis are started too, unless CONVOY_KAFKA and CONVOY_REDIS name your own. Commands that you run
+    in the same directory, or anywhere in the same git repository, find the fleet.
 
     ```sh
     convoy up

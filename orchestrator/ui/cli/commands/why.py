@@ -59,7 +59,11 @@ def why(
 
 
 def why_lines(causes: Causes, calls: Sequence[ModelCall] = ()) -> list[str]:
-    """Format the causes of a line. `calls` are the kept model calls of the change's round."""
+    """Return the output of `convoy why`: the line, and a row each for its change, task, job and votes.
+
+    `calls` are the stored model calls of the round that wrote the change. They show whether its prompt is
+    still kept.
+    """
     change = causes.change
     proposed = causes.proposed
     usage = causes.proposed.usage if causes.proposed else None

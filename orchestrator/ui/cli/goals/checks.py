@@ -23,7 +23,7 @@ _MAX_QUOTED_CHARS = 200
 
 
 def check_quotes(arguments: Sequence[str]) -> None:
-    """Refuse the words of a goal whose quotes were forgotten.
+    """Refuse arguments that look like one goal without its quotes, as in `convoy run Add paging`.
 
     Names such as `PROJ-12 PROJ-13` are several goals, and so is a capitalised word among quoted goals.
 

@@ -34,7 +34,7 @@ def is_goal_file(argument: str) -> bool:
 
 
 def read_goals(arguments: Sequence[str]) -> list[TypedText]:
-    """Return the goal of each argument.
+    """Return the goal of each argument: the text itself, a file's content, or standard input for `-`.
 
     Raises:
         BadInput: a file is missing, empty, too long or no text.
@@ -71,13 +71,20 @@ def _read_goal(argument: str) -> TypedText:
 
 
 def from_stdin(text: str) -> TypedText:
-    """Return a text of standard input. Through a pipe it may be anybody's, as from `gh issue view`."""
+    """Wrap a text that was read from standard input, and decide whether it may attach files.
+
+    Paths in a piped text attach nothing, since that text may be anybody's, as from `gh issue view`.
+    """
     is_piped = not (sys.stdin.isatty() or sys.stdin.seekable())
     return TypedText(text, (Path.cwd(),), may_attach=not is_piped)
 
 
 def decode_goal(content: bytes, source: str) -> str:
-    """Return the text of a goal. Its first line names it everywhere, so that is its plain heading."""
+    """Return the text of a goal from the bytes of a file or of standard input, or raise `BadInput`.
+
+    The goal's first line is its title everywhere. So front matter is moved to the end, and the `#` of a
+    leading Markdown heading is removed. `source` names the input in errors.
+    """
     if len(content) > MAX_GOAL_BYTES:
         reason = f"{source} has more than {MAX_GOAL_BYTES:,} bytes"
         raise BadInput("GOAL", reason, "Give a short goal, and the long text with --attach FILE")

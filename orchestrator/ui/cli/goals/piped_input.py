@@ -1,6 +1,7 @@
-"""Attaches standard input on request, and refuses input that no agent would get.
+"""Reads standard input for `--attach -`, and refuses piped input that no agent would get.
 
-It is never read unasked: it may be the list of a shell's loop, or a pipe that a CI runner never closes.
+Standard input is never read unasked: it may be the list of a shell's loop, or a pipe that a CI runner never
+closes.
 """
 
 import array

@@ -1,4 +1,4 @@
-"""What the commands do if they are given a group. Each ends with the group's table."""
+"""Runs `convoy status`, `retry`, `cancel` and others for a whole group, and prints the group's table."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
@@ -50,7 +50,10 @@ class GroupCommands:
         self._print(self.steer(self._explained_view))
 
     def show_row(self, name: str) -> None:
-        """Print one target, which may be a ticket that has left the table."""
+        """Print the row of one target, for `convoy status GROUP:ROW`.
+
+        This also finds a finished ticket that the group's table no longer lists.
+        """
         self._tickets = [name.rpartition("#")[2]]
         view = self.steer(self._explained_view)
         target = choose_target({row.target: row.name for row in view.targets}, self._name, name)
@@ -61,7 +64,10 @@ class GroupCommands:
             stdout().print("\n".join(target_lines(view, now_ms())), soft_wrap=True)
 
     def observe(self, *, has_workers: bool) -> None:
-        """Follow the group like `watch`, but start no worker."""
+        """Follow a group for `convoy watch`, without starting workers, and print its table.
+
+        Raise `Unavailable` if the group has work to do, but no fleet is working on it.
+        """
         view = self.steer(self._follow_with_pulls if has_workers else self._view)
         if view.is_working:
             reason = f"none is working on group {self._name}"
@@ -89,9 +95,10 @@ class GroupCommands:
         self._end(self.stop(reason, waits=waits))
 
     def show_refreshed(self, *, follows: bool) -> None:
-        """Print the table after the git worker has looked at the pull requests again.
+        """Have the git worker read the group's pull requests from the forge, and print the table.
 
-        If it `follows`, first provide the workers for the jobs that are due then, and wait for those.
+        Merged pull requests may let further targets start. With `follows`, workers are started for those
+        jobs, and the table is printed once they have ended.
         """
         self.steer(GroupSteering.request_reports)
         self.steer(self._await_reports)
@@ -118,7 +125,11 @@ class GroupCommands:
         self._continue(TargetRequest.RETRY, budget, rules)
 
     def finish_target(self, job: JobSpec) -> None:
-        """Wait for the jobs that the fleet adds to a retry, as for a rule. Exit with 1 if they fail."""
+        """After the retry `job` of one target, wait for any further jobs that its group starts for it.
+
+        The group starts one if, for example, it has a rule that the target has not got yet. Exit with 1 if
+        the target then does not succeed.
+        """
         name = target_of(job)
 
         async def follow(steering: GroupSteering) -> TargetStep:
@@ -145,7 +156,10 @@ class GroupCommands:
         self._continue(TargetRequest.UPDATE, budget)
 
     def fix(self, fix_all: Callable[[Sequence[str]], Mapping[str, ConvoyError | None]]) -> None:
-        """Call `fix_all` with the workspaces of the pull requests that are not known to have ended."""
+        """Run `convoy pr fix` on the group's pull requests that may be open, and print the table.
+
+        `fix_all` gets their workspaces, and returns those that have feedback left, each with its error.
+        """
         specs = self.steer(GroupSteering.specs_with_pull)
         targets = {spec.workspace: target_of(spec) for spec in specs}
         for workspace, error in fix_all(list(targets)).items():
@@ -192,7 +206,10 @@ class GroupCommands:
         self._end(self.steer(self._view))
 
     def watch(self, kind: FleetKind) -> None:
-        """Follow the group until it needs a person. Exit with 1 unless it, or its pilot, is finished."""
+        """Follow the group until no target can go on by itself, and print its table.
+
+        Exit with 1 unless all targets have succeeded, or the pilot has and waits for approval.
+        """
         self._judge(self._await_rest(kind))
 
     def _judge(self, view: GroupView) -> None:

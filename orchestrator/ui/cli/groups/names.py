@@ -1,4 +1,7 @@
-"""Finds out whether a command's argument names a group. For a job's id, that loads and reads nothing."""
+"""Finds out whether a command's argument is the name of a group.
+
+An argument that can't be one, such as a job's id, causes no import and no connection to the fleet.
+"""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -18,10 +21,12 @@ lazy from codeconvoy.orchestrator.ui.cli.groups.commands import GroupCommands
 def named_group(
     argument: str | None, output: Output, *, may_be_task: bool = False
 ) -> Iterator[GroupCommands | None]:
-    """Yield the commands for the user's group `NAME`, or for `OWNER/NAME`; None if there is none.
+    """Yield the `GroupCommands` for the group that `argument` names; None if it names no group.
+
+    `argument` is `NAME` for one of the user's groups, or `OWNER/NAME`.
 
     Raises:
-        BadInput: the argument `may_be_task`, and a task has that name, too.
+        BadInput: `may_be_task` is set, and a task has the same name as the group.
     """
     name = (argument or "").rpartition("/")[2]
     if not NAME.fullmatch(name) or not terminal_control().may_have_jobs:
@@ -35,7 +40,10 @@ def named_group(
 
 
 async def find_group(jobs: Jobs, argument: str | None, *, may_be_task: bool = False) -> JobGroup | None:
-    """Do the search of `named_group` on a fleet that is connected already."""
+    """Return the group that `argument` names as `NAME` or `OWNER/NAME`; None if there is none.
+
+    With `may_be_task`, raise `BadInput` if a task has the same name.
+    """
     owner, slash, name = (argument or "").rpartition("/")
     if not NAME.fullmatch(name):
         return None

@@ -36,7 +36,10 @@ def describe_budget(usd: float | None) -> str:
 
 @dataclass(frozen=True, slots=True)
 class AgentOffer:
-    """The offer that an agent write the settings. It is paid only with the user's consent."""
+    """The offer of `convoy init` to let a coding agent write convoy.toml.
+
+    The agent costs money, so it runs only with the user's consent.
+    """
 
     start: StartingPoint
     chosen: JobDefaults
@@ -61,7 +64,11 @@ class AgentOffer:
         return with_fleet(lambda fleet: earlier_setup(fleet.jobs(), key, self.replaced)) is not None
 
     def run(self, detected: JobDefaults, shortfall: str) -> ProjectSetup:
-        """Run the job, and exit with 1 unless it finds settings."""
+        """Run and watch a job in which an agent finds the project's settings, and return those.
+
+        `detected` are the settings so far, and `shortfall` is what is wrong with them. If such a job is
+        running already, it is watched first. Exit with 1 unless the job succeeds.
+        """
         spec = self._spec(detected, shortfall)
         if (running := _open_setup(spec)) and running.spec and running.spec.setup:
             commit = open_source(spec.repository, spec.ref, load_settings().cache).commit

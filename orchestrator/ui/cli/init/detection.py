@@ -1,4 +1,4 @@
-"""The services and hooks that `convoy init` proposes."""
+"""Detects the services, such as databases, and the git hooks that `convoy init` puts into convoy.toml."""
 
 import asyncio
 
@@ -19,10 +19,11 @@ from codeconvoy.workers.snapshots.snapshots import SnapshotTree
 def with_services_and_hooks(
     chosen: JobDefaults, tree: SnapshotTree, directory: str, trial: SnapshotCommands | None
 ) -> JobDefaults:
-    """Add what the repository's CI, compose files and hook managers name, and print what was found.
+    """Return the settings `chosen` with the detected services and hooks added, and print those.
 
-    The services and the hook command that are chosen already stay as they are.
-    With `trial`, a service that can't start is left out: the tests may not need it.
+    They are detected from the repository's CI files, compose files and hook managers. Services and a hook
+    command that `chosen` has already stay as they are. With `trial`, each detected service is started once,
+    and left out if that fails: the tests may not need it.
     """
     files = tree.project_files
     services, notes = detect_services(files, directory)

@@ -1,4 +1,4 @@
-"""Writes the convoy.toml of `convoy init`, and says what it covers."""
+"""Writes the convoy.toml of `convoy init`, and prints what its check tests and leaves out."""
 
 import json
 import os
@@ -44,7 +44,7 @@ _KEY_START = re.compile(r"(?m)^(?=[ \t]*[a-z_][\w.]*[ \t]*[=:])")
 
 
 class ReplacedFile(NamedTuple):
-    """The user's convoy.toml as `convoy init` has found it. It may be missing or invalid."""
+    """The convoy.toml that `convoy init` is about to replace. It may be missing or invalid."""
 
     path: Path
     content: bytes
@@ -105,7 +105,11 @@ def write_detected(
 
 
 def write_tried(old: ReplacedFile, proposed: JobDefaults, setup: ProjectSetup) -> None:
-    """Show an agent's settings, and write them unless the user objects."""
+    """Print the settings that an agent has found and tried, and write them to convoy.toml.
+
+    At a terminal the user is asked first, if they differ from the old file's. Exit with 1 if the user
+    declines.
+    """
     tested = (setup.settings.check, setup.settings.check_report)
     fitting = (
         known.recheck for known in (old.defaults, proposed) if (known.check, known.check_report) == tested
@@ -126,7 +130,11 @@ def write_tried(old: ReplacedFile, proposed: JobDefaults, setup: ProjectSetup) -
 def write_defaults(
     old: ReplacedFile, chosen: JobDefaults, rows: Iterable[tuple[str, str]], comments: Comments | None = None
 ) -> None:
-    """Replace the file at once. A symlink that came with the repository is replaced, not followed."""
+    """Write the settings `chosen` to convoy.toml atomically, and print `rows` and the next command.
+
+    A symlink that came with the repository is replaced, not followed. Raise `BadInput` if the file has
+    changed since `old` was read.
+    """
     path = old.path
     name = os.path.relpath(path)
     if read_replaced(path).content != old.content:

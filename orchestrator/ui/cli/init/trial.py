@@ -1,4 +1,7 @@
-"""Tries the commands that `convoy init` proposes, and finds the projects that can't be set up."""
+"""Tries the commands that `convoy init` has detected in the sandbox, and keeps the ones that work.
+
+In a repository with several projects, those that can't be installed or tested are left out.
+"""
 
 import asyncio
 import re
@@ -56,7 +59,7 @@ class _Attempt(NamedTuple):
 
 
 class DetectedSetup(NamedTuple):
-    """The best settings that detection has found, and their run."""
+    """The best settings that `convoy init` has detected, with the result of their trial run."""
 
     defaults: JobDefaults
     result: Checked
@@ -69,7 +72,11 @@ class DetectedSetup(NamedTuple):
 
     @property
     def install_faults(self) -> tuple[bool, int, int]:
-        """The signs of a bad install, the worst first: no check starts, projects and packages are missing."""
+        """A sort key for how badly the installation went; all parts are zero if it went well.
+
+        The parts, the worst first: whether the check could not start, the number of projects that were left
+        out, and the number of missing packages.
+        """
         result = self.result
         is_unstarted = not result.executed and result.exit_code in (-1, *NOT_STARTED_STATUSES)
         return is_unstarted, len(self.warnings), len(_missing_packages(result))
@@ -83,13 +90,21 @@ class DetectedSetup(NamedTuple):
         return counts.failed > 0 and counts.passed > counts.failed + counts.skipped
 
     def why_agent_may_help(self, gap: str, *, is_asked: bool) -> str:
-        """Return the reason to offer an agent, if any. It writes only settings, and can't mend a test."""
+        """Return the reason to offer that an agent writes the settings; empty if there is none.
+
+        `gap` describes what detection could not cover. A few failing tests are no reason unless the user
+        has asked for an agent, since that agent writes only settings, and can't mend a test.
+        """
         if self._has_only_failed_tests and not is_asked:
             return gap
         return self.shortfall or gap
 
     def note_for_agent(self, gap: str) -> str:
-        """Return what an agent is told. If that is nothing, its job first gives these commands more time."""
+        """Return the text that tells the setup agent why the detected settings are not enough.
+
+        If the trial has only timed out, the text is just `gap`. If that is empty too, the agent's job first
+        tries the same commands with more time.
+        """
         result = self.result
         is_only_slow = result.timed_out and not self.warnings
         return gap if is_only_slow else f"{self.shortfall or gap}\n{result.detail}"
@@ -107,7 +122,7 @@ class DetectedSetup(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SetupTrial:
-    """Runs preflights on one tree, each at most once."""
+    """Tries candidate settings in the sandbox for `convoy init`, each set of settings at most once."""
 
     settings: Settings
     tree: SnapshotTree
@@ -121,7 +136,11 @@ class SetupTrial:
     """The variant for one shard of each detected command that has one."""
 
     def run(self, projects: Sequence[Project], detected_services: Iterable[str]) -> DetectedSetup:
-        """Return the best settings, and show their failure before the user is asked anything."""
+        """Try the detected projects' commands, and return the settings that work best.
+
+        Each of `detected_services` is left out if the tests don't use it. If the best settings fail, their
+        errors are printed, so that the user sees them before any question.
+        """
         detected = self._without_unused(self._try_installers(projects), detected_services)
         self._show_failure(detected)
         return detected
@@ -193,7 +212,7 @@ class SetupTrial:
             stderr().print(plain(f"The whole output is in {path}"), soft_wrap=True)
 
     def report(self, detected: DetectedSetup) -> None:
-        """Try the hooks too, and print the result."""
+        """Try the project's git hooks in the sandbox, and print the verdict on the whole trial."""
         chosen = detected.defaults
         if manager_of(chosen.hooks).install:
             _print(
@@ -211,7 +230,11 @@ class SetupTrial:
             _print(f"Warning: {warning}")
 
     def split_slow_commands(self, chosen: JobDefaults) -> JobDefaults:
-        """Return tried settings in which each slow command is split, if that works."""
+        """Return the settings with each slow check command replaced by one that runs in shards.
+
+        The sharded command is tried first. A command stays whole if it has no such variant, or that trial
+        fails.
+        """
         outcome = self._outcomes.get(render_defaults(chosen))
         named = dict(check_commands(chosen.check))
         for name, whole in named.items():

@@ -1,4 +1,4 @@
-"""Opens the prompts of the live view, and passes what the user enters to the client."""
+"""Carries out the keys of the live view: opens a prompt, and sends what the user enters to the fleet."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -46,7 +46,10 @@ _NO_CHOICES = dict.fromkeys(PARTS, "")
 
 @dataclass(frozen=True, slots=True)
 class Actions:
-    """What the keys do. A prompt acts on the goal that was chosen when it was opened."""
+    """The actions behind the live view's keys, such as answer, retry, drop and apply.
+
+    A prompt acts on the goal that was selected when the prompt was opened.
+    """
 
     view: LiveView
     control: JobControl
@@ -55,7 +58,10 @@ class Actions:
 
     @property
     def asking(self) -> TaskState | None:
-        """The task whose question is answered next: that of the chosen goal, or else the first."""
+        """The task whose question the key `a` answers; None if no task has a question.
+
+        A planner whose plan waits comes first, then the selected goal, then the other goals in order.
+        """
         if self.planner:
             return self.planner
         goals = [self._goal, *self.view.goals] if self.view.chosen else []
@@ -64,7 +70,10 @@ class Actions:
 
     @property
     def planner(self) -> TaskState | None:
-        """The task whose plan waits: that of the watched job, or else of another job of the branch."""
+        """The planner's task whose plan waits for the user's approval; None if there is none.
+
+        The watched job comes first, then the other open jobs of the branch.
+        """
         job = self._job_with_waiting_plan
         return job.waiting_planner if job else None
 
@@ -196,7 +205,10 @@ class Actions:
         self._confirm("Start this plan, without your answer?" if has_answer else "Start this plan?", act)
 
     async def edit_plan(self) -> None:
-        """Open the plan in the user's editor. An edit is kept until the job has taken it."""
+        """Open the waiting plan in the user's editor, and then ask whether to start it.
+
+        The edited text is kept until the plan has started, so that declining does not lose it.
+        """
         if (state := self.planner) is None or state.waiting_plan is None:
             return
         text = plan_text(state.task.terms.goal, state.waiting_plan.tasks, state.waiting_plan.contract).strip()

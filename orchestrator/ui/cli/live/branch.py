@@ -25,7 +25,11 @@ _MAX_REST_SECONDS = 10.0
 
 
 async def follow_branch(view: LiveView, notifier: Notifier) -> None:
-    """Show the goals of all jobs of the branch, until none is open and no person uses the view."""
+    """Read the goals of all jobs of the branch into the live view, again and again.
+
+    Return when all jobs have ended. If the user has pressed a key, go on instead, unless the command still
+    has a question to ask or CI to wait for.
+    """
     control = terminal_control()
     clock = asyncio.get_running_loop().time
     fleet = view.fleet

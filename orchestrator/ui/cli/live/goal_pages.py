@@ -1,4 +1,4 @@
-"""Fills the pages about one goal: its report with its diff, and its transcript. Also the page of a plan."""
+"""Builds the text pages of the live view: a goal's report and diff, its transcript, and a plan."""
 
 import re
 from collections.abc import AsyncIterator, Iterator, Sequence
@@ -43,7 +43,10 @@ async def diff_texts(fleet: Fleet, goal: GoalView, points: Sequence[Point]) -> A
 
 
 async def transcript_texts(fleet: Fleet, goal: GoalView, *, folds: bool) -> AsyncIterator[Sequence[Text]]:
-    """Yield the conversations of a goal in all its jobs, and follow the one that goes on."""
+    """Yield the lines of a goal's conversations in all its jobs, and new ones while its agent runs.
+
+    With `folds`, the first prompt is reduced to the user's request, and the output of commands is shortened.
+    """
     tasks = {author.state.task.task_id: author.state.task for author in (*goal.kept_authors, *goal.authors)}
     for task in tasks.values():
         is_first = True

@@ -1,4 +1,7 @@
-"""The keys of the live view, and their layout. One table gives the bindings and the hints."""
+"""The key bindings and the screen layout of the live view.
+
+One table of `Key`s gives both the bindings and the hints at the bottom of the screen.
+"""
 
 import os
 import signal
@@ -37,7 +40,7 @@ _CACHED_LINES = 500
 
 @dataclass(frozen=True, slots=True)
 class Key:
-    """A key, what it does, and its hint while it is possible."""
+    """A key of the live view: its action, when it is enabled, and the hint that is shown for it then."""
 
     name: str
     action: Callable[[], object]
@@ -150,7 +153,10 @@ def _hints(keys: Sequence[Key], width: int) -> list[Text]:
 def application(
     actions: Actions, output: Output, keyboard: Input | None = None
 ) -> Application[signal.Signals]:
-    """Return the application of a view. It ends only with a signal, which its caller then delivers."""
+    """Build the full-screen prompt_toolkit application of the live view.
+
+    Its result is a signal, such as SIGTSTP for Ctrl-Z, which the caller sends once the terminal is restored.
+    """
     view = actions.view
     form = view.form
     keys = (*_keys_of_view(view, actions), *_keys_of_dialogs(view))

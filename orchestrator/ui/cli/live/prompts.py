@@ -16,7 +16,10 @@ type Values = Mapping[str, str]
 
 @dataclass(frozen=True, slots=True)
 class Dialog:
-    """A request for some fields. Without any, it asks for a confirmation."""
+    """A prompt of the live view: a label, fields to fill in, and the function that acts on them.
+
+    A prompt without fields asks for yes or no.
+    """
 
     label: str
     fields: Values

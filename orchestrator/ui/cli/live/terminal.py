@@ -1,4 +1,4 @@
-"""Gives the terminal to a view while this process is in the foreground, and takes it back unharmed.
+"""Shows the live view on the terminal while this process is in the foreground, and restores it after.
 
 The view is on the alternate screen: a terminal rewraps its normal screen when it is resized, and moves lines
 into the scrollback, where no program can erase them.
@@ -30,7 +30,10 @@ FOREGROUND_POLL_SECONDS = 0.2
 
 @asynccontextmanager
 async def live_view(fleet: Fleet | None = None) -> AsyncIterator[LiveView]:
-    """Show a view as soon as it has content. Without a fleet, no key changes a job."""
+    """Yield a `LiveView`, which takes over the terminal once it has content, until the block ends.
+
+    Without `fleet` the view is read-only: no key changes a job.
+    """
     # This console stays on the terminal while the view holds all other output back.
     console = Console(file=sys.stdout, highlight=False, markup=False, emoji=False)
     view = LiveView(console, fleet, PRINTED_NOTES)

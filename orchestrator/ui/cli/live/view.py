@@ -37,7 +37,10 @@ class Details(StrEnum):
 
 
 class LiveView:
-    """Lays the view out. Without a fleet, it only lists the goals of a job."""
+    """The state and the layout of the full-screen view: goals, the selected goal's details, and notes.
+
+    Without a `fleet`, it only lists the goals of a job, and none can be selected.
+    """
 
     def __init__(self, console: Console, fleet: Fleet | None, notes: Iterable[str] = ()) -> None:
         self.console = console
@@ -88,7 +91,10 @@ class LiveView:
             self._redraw = lambda: None
 
     def show(self, job: JobView) -> None:
-        """Show the watched job. Its goals are listed until the branch's are known."""
+        """Store the latest view of the watched job, and redraw if anything visible has changed.
+
+        The job's own goals are listed until `show_branch` has given those of the whole branch.
+        """
         if self.job is None or self.job.job.facts != job.job.facts:
             self.is_stale.set()
         self.job = job
@@ -114,7 +120,10 @@ class LiveView:
         self._redraw()
 
     def show_standstill(self, reason: str) -> None:
-        """Show why nothing happens, in place of the last reason. It does not stay in the scrollback."""
+        """Set the note on why the job makes no progress, replacing the previous one.
+
+        Unlike other notes, it is not printed again when the view closes.
+        """
         self._standstill = reason
 
     def lines(self, width: int, height: int) -> list[Text]:
@@ -140,7 +149,10 @@ class LiveView:
         return screen(self.job, self.goals, now_ms(), width, height, chosen)
 
     def last_lines(self) -> list[Text]:
-        """Return the screen that stays in the scrollback; none if the job goes on, since it would get old."""
+        """Return the overview to leave in the scrollback when the view closes.
+
+        It is empty if the job is still running, since it would soon be outdated.
+        """
         if self.job is None or not self.job.job.ended:
             return []
         width, height = self.console.size
@@ -188,7 +200,10 @@ class LiveView:
 
     @property
     def page(self) -> Page:
-        """The open text, or else the details of the chosen goal, which are read when they are first shown."""
+        """The `Page` to show: an opened text such as a plan, or the selected goal's transcript or diff.
+
+        A goal's transcript or diff is read in the background when it is first shown.
+        """
         if self._text_page is not None or (goal := self.chosen) is None or self.fleet is None:
             return self._text_page or self._details
         is_open = goal.is_open
@@ -241,7 +256,7 @@ class LiveView:
     # Actions
 
     def note_key(self) -> None:
-        """Make room when a key is pressed: the user has seen the notes and the message."""
+        """Record that a key was pressed: clear the last message, and mark the notes as read."""
         self.is_used = True
         self.message = Text()
         if (chosen := self.chosen) is not None:  # the first goal may change
@@ -250,7 +265,10 @@ class LiveView:
             self._read_notes.update(self._notes, plain(self.output.getvalue()).splitlines())
 
     def submit(self) -> None:
-        """Send the fields of the open prompt in the background, unless its text is missing."""
+        """Close the open prompt, and act on its fields in the background.
+
+        Nothing happens if the prompt has a text field, and that is empty.
+        """
         values = self.form.values
         if (prompt := self.form.prompt) is not None and values.get(TEXT) != "":
             self.go_back(keeps_text=False)
@@ -275,7 +293,11 @@ class LiveView:
         await asyncio.gather(*self._actions)
 
     def close(self) -> list[str]:
-        """End the work in the background. Return notes on unsent texts, and on the goals of other jobs."""
+        """Cancel the view's background tasks, and return the notes to print after the view has closed.
+
+        They quote the texts that were typed but not sent, and count the goals of other jobs that are still
+        running.
+        """
         self.go_back()
         for task in filter(None, (*self._actions, self._filling)):
             task.cancel()

@@ -14,7 +14,11 @@ _INDEX = re.compile(r"\[\d+\]")
 
 @contextmanager
 def naming_options(options: JobOptions, *, has_job_file: bool) -> Iterator[None]:
-    """Reword a `BadInput` about a field that has come from one of these options, or from convoy.toml."""
+    """Reword a `BadInput` from the block so that it names the flag or key that the user wrote.
+
+    An error about a field of the job then names the flag in `options` that has set it, such as `--budget`, or
+    the key of convoy.toml.
+    """
     try:
         yield
     except BadInput as error:

@@ -1,4 +1,4 @@
-"""Lets a dataclass or `JobFlags` declare options of a command, which then gets them as one value."""
+"""Lets a command take several Typer options as one parameter: a dataclass, or `JobFlags`."""
 
 import dataclasses
 import inspect
@@ -10,7 +10,11 @@ from codeconvoy.orchestrator.ui.cli.options.job_flags import JobFlags
 
 
 def with_option_groups(command: Callable[..., None]) -> Callable[..., None]:
-    """Replace each parameter that is a group of options by its members, for Typer to parse."""
+    """Decorate a command so that Typer sees each field of its grouped parameters as an option.
+
+    A grouped parameter is a dataclass such as `RunOptions`, or is marked with `JobFlags`. The parsed options
+    are put together again before the command is called.
+    """
     signature = inspect.signature(command)
 
     @wraps(command)

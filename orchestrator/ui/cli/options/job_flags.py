@@ -1,4 +1,4 @@
-"""Makes the flags of commands from the table of options."""
+"""Builds Typer options, such as `--agent` and `--budget`, from the table `OPTIONS` of a job's options."""
 
 import inspect
 from types import GenericAlias, NoneType
@@ -14,7 +14,7 @@ _ONLY_ONCE = ("model", "effort")
 
 
 class JobFlags:
-    """Marks a parameter of the type `JobOptions`, and names the options that its command has."""
+    """Names the job options that a command accepts, as in `Annotated[JobOptions, JobFlags("agent")]`."""
 
     def __init__(self, *names: str) -> None:
         self.names = names
@@ -23,7 +23,7 @@ class JobFlags:
         return [_parameter(name) for name in self.names]
 
     def take(self, values: dict[str, Any]) -> dict[str, Any]:
-        """Remove these options from the values of a command, and return them."""
+        """Remove the named job options from a command's parsed `values`, and return them as a dict."""
         options = {name: values.pop(name) for name in self.names if name in values}
         for name in options.keys() & _ONLY_ONCE:
             value, *further = options[name] or [None]
@@ -35,7 +35,7 @@ class JobFlags:
 
 
 def job_flag(name: str) -> Any:
-    """Return an option of the table in Typer's form."""
+    """Return the `typer.Option` for the entry `name` of the table `OPTIONS`."""
     option = OPTIONS[name]
 
     def validate(value: Any) -> Any:

@@ -156,7 +156,11 @@ def _confirm(wanted: PullRequestState, count: int) -> None:
 
 
 class EndingCommand:
-    """The steps of one command. A `target` limits it to that one. A failure stops no other pull request."""
+    """One `convoy pr merge` or `convoy pr close` on a group: lists the pull requests, asks, and acts.
+
+    If `target` is given, only that target's pull request is handled. A failure on one pull request does not
+    stop the others.
+    """
 
     def __init__(self, group: GroupCommands, wanted: PullRequestState, target: str) -> None:
         self._group = group
@@ -189,7 +193,10 @@ class EndingCommand:
 
     @property
     def may_start_jobs(self) -> bool:
-        """Whether merges may have made room for jobs that need workers. `convoy tickets` provides its own."""
+        """Whether this command has to start workers for targets that its merges have let begin.
+
+        It does not for labelled issues, since `convoy tickets` provides the workers for those.
+        """
         return self._is_merge and any(not listed.record.labelled_by for _, listed in self._listed)
 
     def ask(self) -> None:

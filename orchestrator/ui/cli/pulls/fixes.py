@@ -1,4 +1,7 @@
-"""Makes the requests of `convoy pr fix`, shows what the fleet does for them, and takes them back."""
+"""Runs `convoy pr fix`: asks the fleet to fix pull requests, and shows the jobs that it starts.
+
+The requests are withdrawn when the command ends.
+"""
 
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
@@ -33,7 +36,7 @@ type FixProblems = Mapping[str, ConvoyError | None]
 
 
 class FixWatch:
-    """One command's requests, by their workspaces."""
+    """One run of `convoy pr fix`, with its request to the fleet for each pull request's workspace."""
 
     def __init__(self, options: FixOptions, budget: float | None, output: Output, is_verbose: bool) -> None:
         self._options = options

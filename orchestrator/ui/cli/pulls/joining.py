@@ -15,7 +15,11 @@ from codeconvoy.schemas.job_spec import JobSpec
 
 
 def ask_before_joining(spec: JobSpec) -> JobSpec:
-    """Return a job with the user's choice, if its goals would join a pull request that it does not name."""
+    """Ask the user whether a new job should add its goals to an open pull request.
+
+    Return `spec` with the answer in `pull_request.joins`. Nothing is asked if there is no such pull request,
+    or if the job names its workspace or branch.
+    """
     wanted = spec.pull_request
     if wanted is None or not wanted.joins or spec.workspace or spec.branch:
         return spec

@@ -27,7 +27,7 @@ _ENDINGS: dict[PullOutcome | None, str] = {
 
 
 class PullProgress:
-    """Shows each change of one pull request once."""
+    """Prints each new status of one pull request, and shows each job that is started for it, once."""
 
     def __init__(self, record: PullRecord) -> None:
         self._shown = {job.job_id for job in record.jobs if job.status.ended}
@@ -63,7 +63,11 @@ async def _show_job(fleet: Fleet, job: PullJob, show: ShowJob) -> None:
 
 
 async def wait_for_ci(fleet: Fleet, job_id: str, first: CiState, show: ShowJob) -> CiState:
-    """Follow a pull request until it no longer waits for CI. Raises as `follow_ci`."""
+    """Print a pull request's progress until it no longer waits for CI, and return its last state.
+
+    `show` is called for each job that the fleet starts for it meanwhile, such as a fix. The errors of
+    `follow_ci` are passed on.
+    """
     progress = PullProgress(first.record)
     if first.is_waiting:
         print_note(f"Waiting until {first.record.link.url} has passed CI")

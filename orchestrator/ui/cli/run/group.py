@@ -112,7 +112,11 @@ def group_control() -> JobControl:
 
 
 def options_for_targets(options: RunOptions) -> JobOptions:
-    """Return the options with an owner, and without the limits that count for the whole group."""
+    """Return the job options for each target of a group, with the owner filled in.
+
+    `--budget` and `--pilot` are removed, since they count for the whole group. Only a budget of 0, which is
+    no limit, is passed on.
+    """
     owner = options.job.get("owner") or current_owner()
     own_budget = 0.0 if options.job.get("budget") == 0 else None
     return {**options.job, "owner": owner, "budget": own_budget, "pilot": None}
@@ -127,7 +131,7 @@ class PlannedCommand:
     problems: Mapping[str, str] = field(default_factory=dict)
 
     def run(self, control: JobControl, commands: GroupCommands, *, is_detached: bool) -> None:
-        """Provide the workers, record the command, and follow the group."""
+        """Start the workers, submit the group's planned jobs, and watch the group unless detached."""
         specs = [job.spec for job in self.jobs.values()]
         if self.is_repeat:
             specs += commands.steer(lambda steering: steering.open_specs(restated=self.jobs))
@@ -173,12 +177,15 @@ def _none_usable(problems: Mapping[str, str], flag: str = "--each") -> BadInput:
 
 
 def limits_of(options: RunOptions, group: str) -> dict[str, Any]:
-    """Return the fields of the group that the command names. An existing group keeps the others."""
+    """Return the `GroupSpec` fields that the options of `convoy run` set, such as name and budget.
+
+    Fields without an option are left out, so that an existing group keeps its values.
+    """
     return group_limits({**asdict(options), **options.job, "name": group})
 
 
 def group_limits(given: Mapping[str, Any]) -> dict[str, Any]:
-    """Check the options for a group, and return them by the names of its fields."""
+    """Validate the options for a group, and return the given ones by their `GroupSpec` field names."""
     limits = {limit: given[name] for limit, name in _OPTIONS.items() if given.get(name) is not None}
     for problem in group_problems(GroupSpec(**limits)):
         raise BadInput(

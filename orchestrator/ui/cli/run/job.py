@@ -47,7 +47,10 @@ def run_spec(
     waits_for_ci: bool = False,
     has_own_summary: bool = False,
 ) -> JobState:
-    """Submit a job, unless it is the open job `job_id`, and watch it. Exit with 1 unless it succeeds."""
+    """Submit the job `spec`, watch it to its end, and return it. Exit with 1 unless it succeeds.
+
+    If `job_id` is given, nothing is submitted: that open job is watched instead.
+    """
 
     async def begin(fleet: Fleet) -> str:
         begun = await job.begin(fleet)

@@ -28,7 +28,10 @@ PATHS_SHOWN = 20
 
 @dataclass(frozen=True, slots=True)
 class ExpectedAgents:
-    """Who would work on the tasks of a job. Only a running agent resolves an alias or its own default."""
+    """Predicts the agent, model and effort of each task of a job, for `--dry-run`.
+
+    A model's alias and an agent's default model stay unresolved, since only a running agent knows them.
+    """
 
     spec: JobSpec
     roles: Mapping[str, Role]

@@ -1,4 +1,4 @@
-"""Runs the intake of `convoy tickets`, and prints what it does."""
+"""Runs `convoy tickets`: polls the forge for labelled issues, and prints what happens to each."""
 
 import asyncio
 import shlex
@@ -43,7 +43,7 @@ _REMEMBERED_LINES = 10_000
 
 
 class TicketsCommand:
-    """One `convoy tickets`, whose repositories and label have been checked."""
+    """One run of `convoy tickets`. Creating it checks the repositories and the label on the forge."""
 
     def __init__(
         self,
@@ -223,7 +223,11 @@ class TicketsCommand:
 
 
 def announce_intake(group: str, metrics_port: int | None, options: JobOptions) -> None:
-    """Let a deployed fleet expect this intake before it asks the forge, so that a failed start is noticed."""
+    """Register this `convoy tickets` with a deployed fleet, before its first request to the forge.
+
+    The fleet then expects the process, so that it is noticed if the process fails to start. Nothing is
+    registered unless metrics are served.
+    """
     settings = load_settings()
     if _choose_port(metrics_port, settings) is not None and is_deployed(settings) and NAME.fullmatch(group):
         owner = options.get("owner") or current_owner()

@@ -41,7 +41,11 @@ def brief_summary(
     now: int,
     console: Console,
 ) -> list[Text]:
-    """Return the lines that stay in the scrollback. `result` is the summary of the job's goals."""
+    """Return the summary of an ended job, shortened to fit the terminal's height.
+
+    It is printed after the live view closes. `result` is the `Summary` of the job's goals. `Importance`
+    decides which other rows are kept.
+    """
     width, height = console.size
     has_steps = has_plan(view.job) and len(result.goals) > 1
     if has_steps:

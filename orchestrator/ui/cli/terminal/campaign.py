@@ -1,4 +1,4 @@
-"""Formats a campaign: its count, its cost and forecast, and what has resisted."""
+"""Formats a campaign: its count of problems, its cost and forecast, and the problems it failed to fix."""
 
 from collections.abc import Iterator
 from itertools import groupby
@@ -20,7 +20,11 @@ def count_line(campaign: CampaignView) -> str:
 
 
 def outlook(campaign: CampaignView) -> list[str]:
-    """Return the cost for each problem, the forecast, and the counts that qualify them, as far as known."""
+    """Return phrases on a campaign's cost per problem, and on the cost and time of the rest.
+
+    Further phrases count the problems that tasks failed to fix, that were silenced, or that users accepted.
+    What is not known is left out.
+    """
     parts = []
     if campaign.usd_per_problem:
         parts.append(f"{dollars(campaign.usd_per_problem)} a problem")

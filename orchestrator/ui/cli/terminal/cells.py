@@ -21,7 +21,10 @@ _MAX_CHARS = 1_000
 
 
 class Importance(Enum):
-    """Decides whether the short summary of a job has a row. The whole summary has all rows."""
+    """How important a row of a job's summary is, which decides whether the short summary shows it.
+
+    The full summary shows all rows.
+    """
 
     DETAIL = auto()
     """Left out: it calls for no decision, or the verdict or the goals show the same."""

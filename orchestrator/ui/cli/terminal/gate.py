@@ -47,6 +47,9 @@ def gate_lines(job: JobState, gate: GateState | None, now: int) -> Iterator[str]
 
 
 def describe_red(gate: GateState) -> str:
-    """Name the change that fails the check, with the cause. Old logs have it at the end of the output."""
+    """Return a line such as `change 3 fails the check: CAUSE`.
+
+    Old logs record no cause, so the last line of the check's output is used for them.
+    """
     cause = plain(gate.red_cause or gate.red_output).strip().rpartition("\n")[2]
     return f"{f'change {gate.red}' if gate.red else 'the base commit'} fails the check: {cause:.160}"

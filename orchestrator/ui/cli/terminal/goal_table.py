@@ -70,9 +70,10 @@ def _choose_goals(
 
 
 def summary_table(summary: Summary, width: int, height: int, *, is_worded: bool = False) -> list[Text]:
-    """Return a line for each goal. If they don't fit, list a few in the order of their urgency.
+    """Return a summary's table of goals, a line each; only the most urgent if they exceed `height`.
 
-    A table that `is_worded` has the word for a ready goal, and not only its sign.
+    A ready goal has a check mark. With `is_worded` it also has the word "ready", for programs that search the
+    output.
     """
 
     def describe(goal: GoalView) -> str:

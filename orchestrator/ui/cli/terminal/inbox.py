@@ -34,7 +34,10 @@ _RESTORE_ROWS = 3
 def inbox_lines(
     inbox: BranchInbox, summary: Summary, now: int, width: int, height: int | None, *, can_review: bool
 ) -> list[Text]:
-    """Return the summary of a result, what its agents ask, and the next command. A pipe has no `height`."""
+    """Return the lines of `convoy status` for one result: summary, open questions, next command.
+
+    The lines are shortened to fit `height`, which is None in a pipe.
+    """
     kept = [goal for goal in summary.goals if goal.status is not GoalStatus.DROPPED]
     if inbox.is_idle:
         kept = [goal.with_status(GoalStatus.PAUSED) if goal.status in _AT_WORK else goal for goal in kept]
@@ -165,16 +168,20 @@ def _step_rows(step: NextStep) -> Iterator[tuple[str, str]]:
 
 
 def next_rows_of_job(view: JobView, inbox: BranchInbox | None) -> Iterator[tuple[str, str]]:
-    """Return the last rows of a job's summary. `inbox` is its result, if that is known."""
+    """Return the rows with the next command that end a job's summary.
+
+    `inbox` is the result that the job is part of, if that is known.
+    """
     if inbox is None:
         return _step_rows(step_of(view, None))
     return next_rows(inbox.seen_from(view.job), {goal.goal_id for goal in goals_now(view, inbox)})
 
 
 def next_rows(inbox: BranchInbox, among: Collection[str] | None = None) -> Iterator[tuple[str, str]]:
-    """Yield the next command, and the command that drops a goal that has stopped or is blocked.
+    """Yield the rows `next` and `drop`: the next command, and how to drop a stopped or asking goal.
 
-    `among` has the ids of the goals on the screen, if not all are. Others only count if they need the user.
+    If the screen shows only some goals, `among` has their ids. Another goal then gets the row `drop` only if
+    it needs the user.
     """
     yield from _step_rows(inbox.next_step)
     shown = {goal.goal_id for goal in inbox.goals} if among is None else among
@@ -194,7 +201,10 @@ def next_rows(inbox: BranchInbox, among: Collection[str] | None = None) -> Itera
 
 
 def other_lines(inboxes: Sequence[BranchInbox], main: BranchInbox, now: int, width: int) -> Iterator[Text]:
-    """Yield a line for each result besides `main` that waits for something, and for its pull requests."""
+    """Yield the rows `also` of `convoy status`: the pending results other than `main`.
+
+    Each is followed by its open pull requests.
+    """
     pending = [inbox for inbox in inboxes if inbox.is_pending and inbox is not main]
     pending.sort(key=lambda inbox: (not inbox.is_own, not inbox.is_branch_gone))
     has_many_repositories = len({inbox.repository for inbox in inboxes}) > 1

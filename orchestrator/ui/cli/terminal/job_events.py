@@ -69,7 +69,11 @@ def notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
 
 
 def lasting_notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
-    """Yield the notices that are printed above the screen. It shows the others itself, while they apply."""
+    """Yield the new notices of a job that are printed even while the live view is shown.
+
+    Examples are the preflight's warnings and a revised plan. The live view shows all other events itself, for
+    as long as they apply.
+    """
     before = earlier.job if earlier else None
     after = view.job
     for task_id, state in after.tasks.items():
@@ -87,9 +91,10 @@ def lasting_notices(earlier: JobView | None, view: JobView) -> Iterator[str]:
 
 
 def everyday_events(before: JobView | None, view: JobView, applied: Collection[str] = ()) -> Iterator[str]:
-    """Yield the lines that replace the screen in a pipe: one for each new state of a goal.
+    """Yield the lines that a watch prints without the live view, for what is new since `before`.
 
-    `applied` has the ids of the goals that the user had applied before the first view.
+    There is one for each new state of a goal, besides the job's notices, requests and end. `applied` has the
+    ids of the goals that the user had applied before the watch began.
     """
     yield from notices(before, view)
     known = {goal.goal_id: _milestone(goal) for goal in _list_goals(before)} if before else {}

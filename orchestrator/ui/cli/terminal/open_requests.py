@@ -29,7 +29,10 @@ _LEAST_LINES = 3
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """One thing that waits for the user. Its texts are not escaped."""
+    """A question, vote, conflict, plan or pilot that waits for the user, with commands to answer it.
+
+    Its texts are not escaped.
+    """
 
     heading: str
     paragraphs: Sequence[str]

@@ -26,7 +26,11 @@ def overview_lines(plan: PlanView, source: str) -> Iterator[str]:
 
 
 def plan_notices(before: JobState | None, job: JobState) -> Iterator[str]:
-    """Yield the overview of a plan that starts without being shown first, and each new revision."""
+    """Yield the lines on what is new in a job's plan since the state `before`.
+
+    A new plan gets an overview, unless it waits for the user's approval, which shows it anyway. Each new
+    revision gets a line.
+    """
     if job.spec is None or job.spec.plan_only or (plan := plan_of(job)) is None:
         return
     earlier = plan_of(before) if before else None

@@ -36,7 +36,7 @@ def verdict_line(summary: Summary, subject: Text) -> Text:
 
 
 def least_height(summary: Summary) -> int:
-    """Return the lines that a summary needs to show ten goals, and each point that comes first."""
+    """Return how many lines a summary needs for its headline, up to ten goals, and "Read first"."""
     points = len(summary.read_first) + 2 if summary.points else 0  # with their heading, and the row `more`
     return 1 + min(len(summary.goals), _GOALS_THAT_FIT) + points
 
@@ -44,10 +44,11 @@ def least_height(summary: Summary) -> int:
 def summary_lines(
     summary: Summary, subject: Text, width: int, height: int, more: str = "", notes: Sequence[_Row] = ()
 ) -> list[Text]:
-    """Return a summary, followed by the named rows in `notes`.
+    """Return a summary as lines: headline, table of goals, "Read first", and the rows in `notes`.
 
-    `more` is the command that shows all of it. With one, everything gives way to `height`: first the
-    further lines of points, and last the goals. Without one, only the goals do.
+    `more` is a command that shows the whole summary. If it is given, the lines are cut to fit `height`: first
+    the points lose their further lines, and last goals are left out. Without `more`, all points are shown in
+    full, and only the table of goals is limited to `height`.
     """
     console = Console(width=width)
     verdict = list(verdict_line(summary, subject).wrap(console, width))

@@ -1,4 +1,4 @@
-"""Lays a job or a branch out: a headline, a line for each goal, and last what needs the user."""
+"""Lays out the live view's overview: a headline, a line for each goal, and the requests to the user."""
 
 from collections.abc import Iterator, Sequence
 
@@ -39,14 +39,17 @@ _JOB_STEPS = {
 def screen(
     view: JobView, goals: Sequence[GoalView], now: int, width: int, height: int, chosen: str = ""
 ) -> list[Text]:
-    """Return at most `height` lines. The goal whose id is `chosen` is marked, and never left out."""
+    """Return the live view's overview of one job, in at most `height` lines.
+
+    The goal whose id is `chosen` is marked, and never left out.
+    """
     return _layout([headline(view, goals, now, width)], [view], goals, now, width, height, chosen)
 
 
 def branch_screen(
     inbox: BranchInbox, summary: Summary, now: int, width: int, height: int, chosen: str
 ) -> list[Text]:
-    """Do what `screen` does, for the goals of all jobs of a branch."""
+    """Return the live view's overview of all jobs of a branch, in at most `height` lines."""
     views = inbox.open_views
     if len(views) == 1 and all(job is views[0].job for goal in inbox.goals for job in goal.jobs):
         top = [headline(views[0], summary.goals, now, width, inbox.branch)]

@@ -1,4 +1,4 @@
-"""Formats the named rows that follow the verdict and the goals of one job. Each has an importance."""
+"""Formats the labelled rows below the goals in a job's summary, such as `spent`, `branch` and `next`."""
 
 from collections.abc import Iterator, Sequence
 
@@ -47,10 +47,10 @@ def job_rows(
     inbox: BranchInbox | None = None,
     moves: Sequence[tuple[str, str]] = (),
 ) -> Iterator[Row]:
-    """Yield what is on the job's branch, and why the rest is not.
+    """Yield the labelled rows of a job's summary: why it ended, its changes, cost, branch, next command.
 
-    `drafts` has a goal and a command for each task that has left edits. `inbox` is the result that the job
-    is part of, if that is known. `moves` are those of its `DiffSize`.
+    `drafts` has a goal's title and a command for each task that has left edits. `inbox` is the result that
+    the job is part of, if that is known. `moves` has the old and the new path of each moved file.
     """
     job = view.job
     yield Row("job", job.job_id)

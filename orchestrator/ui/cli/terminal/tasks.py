@@ -43,7 +43,11 @@ def task_lines(
     goal: GoalView | None = None,
     job_status: str = "",
 ) -> Iterator[str]:
-    """Yield the facts of a task. The votes include those on the `continued` tasks of its `goal`."""
+    """Yield the lines of `convoy task show`: a task's goal, agent, status, report, messages and votes.
+
+    `continued` are the earlier tasks of the same goal, whose votes are listed too. `goal`, if given, supplies
+    the present status.
+    """
     state = view.state
     task = view.state.task
     reason = state.reason or view.trouble or view.waiting

@@ -35,4 +35,4 @@ def trial_rows(setup: ProjectSetup, output: str = "") -> Iterator[tuple[str, str
     if setup.missing_programs:
         yield "missing", ", ".join(setup.missing_programs)
     if setup.not_covered or setup.missing_programs:
-        yield "advice", 'make CI the last check for that rest: convoy run --pr --ci "GOAL"'
+        yield "advice", 'to test what is left out, make CI the last check: convoy run --pr --ci "GOAL"'

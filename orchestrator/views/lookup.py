@@ -320,7 +320,7 @@ async def require_started_job(projection: Jobs, wanted: str | None) -> None:
     """
     if wanted is None and is_ticket(job := await find_job(projection, None)):
         remedy = f"To act on the latest ticket, give its id: {job.job_id[:SHORT_ID]}. `convoy jobs` lists all"
-        raise BadInput("job", "you have started no job, and a ticket has to be named", remedy)
+        raise BadInput("job", "you have started no job, and a ticket has to be named by its id", remedy)
 
 
 async def default_jobs(projection: Jobs) -> Sequence[JobState]:

@@ -519,7 +519,7 @@ def test_a_task_is_stopped_and_continued_while_its_job_goes_on(world, page, plac
     continued = click(page, "Retry")
     expect(page.locator("#heading .badge")).to_have_text("ready")
     expect(page.locator("#heading")).to_contain_text("claude-haiku-4-5")
-    assert repeat(page, continued)[1]["message"] == "It was continued already."
+    assert repeat(page, continued)[1]["message"] == "The task was continued already."
     world.model.released["calm"].set()
     assert files_of(place, job_id).keys() >= {"wild", "calm"}
     page.goto(f"/jobs/{job_id}")
@@ -1057,9 +1057,9 @@ def test_a_deployed_board_takes_goals_with_a_picture_and_lists_the_blocked_agent
     page.goto(printed_link(board))
     page.get_by_role("link", name="New goal").click()
     page.get_by_label("Goals").fill("Make it look like ~/Desktop/Screen Shot 1.png")
-    expect(page.get_by_text("A path attaches nothing here")).to_be_visible()
+    expect(page.get_by_text("Typing a path does not attach")).to_be_visible()
     page.get_by_label("Goals").fill("Deploy it\nRUN printf '## Blocked\\nI lack the password.\\n'")
-    expect(page.get_by_text("A path attaches nothing here")).to_be_hidden()
+    expect(page.get_by_text("Typing a path does not attach")).to_be_hidden()
     page.get_by_role("button", name="Add a goal").click()
     page.keyboard.insert_text("""Use this logo\nRUN cp $(echo "$prompt" | grep -om1 '/[^ `]*logo[.]png') .""")
     picture = page.locator(".brand").screenshot(caret="initial")
@@ -1101,7 +1101,7 @@ def test_the_pilot_of_a_group_is_read_and_approved(world, page, tmp_path):
     inspect(page, "group-pilot")
     approval = click(page, "Approve, and do the rest")
     expect(page.get_by_label("Targets").locator(".badge")).to_have_text(["ready", "ready"])
-    assert repeat(page, approval)[1]["message"] == "It is approved already."
+    assert repeat(page, approval)[1]["message"] == "The pilot is approved already."
     page.goto("/")
     expect(page.locator("#needs")).not_to_contain_text("notices")
 

@@ -214,7 +214,7 @@ def test_a_morning_needs_one_screen_and_no_id(shop, model, shell):
     choose_next(shell, COUPONS, "●")
     shell.shows("sleep 601")
     shell.press("s", "y")
-    shell.shows(f"■ {COUPONS}", "r continues it")
+    shell.shows(f"■ {COUPONS}", "Press r to continue")
     send(shell, "r", "codex", CODEX_MODEL, "high")
     shell.shows(f"✓ {COUPONS}", f"codex, {CODEX_MODEL}, high effort", "+coupons")
     shell.press("t")

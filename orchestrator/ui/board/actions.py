@@ -95,7 +95,9 @@ async def cancel_job(visit: Visit, form: Form) -> ActionResult:
 async def retry_job(visit: Visit, form: Form) -> ActionResult:
     job = await visit.job()
     if (latest := latest_retry(job, await visit.family(job))).job_id != job.job_id:
-        return ActionResult("It is continued here already.", job_url(latest.job_id), leaves_page=True)
+        return ActionResult(
+            "The job was retried already. This is the retry.", job_url(latest.job_id), leaves_page=True
+        )
     message = (
         f"The job has {status_with_ci(job)}: nothing is left to do." if job.ended else "The job goes on."
     )
@@ -148,7 +150,7 @@ async def approve_group(visit: Visit, form: Form) -> ActionResult:
     group = await find_group(visit)
     url = group_url(group.members[0].job_id)
     if group.is_approved:
-        return ActionResult("It is approved already.", url)
+        return ActionResult("The pilot is approved already.", url)
     control = visit.control
     steering = GroupSteering(visit.fleet, group.owner, group.spec.name)
     async with in_thread(control.attend_group(await steering.open_specs())):
@@ -269,8 +271,8 @@ async def drop_goal(visit: Visit, form: Form) -> ActionResult:
         undone = await visit.control.steering(visit.fleet).undo(state.task.task_id, keeps_drop=True)
     except GoalNeeded as needed:
         message = (
-            "It is dropped, but other work needs its changes. Update the result to have agents adapt that "
-            f"work, drop that too, or restore the goal.\nThe reason: {needed.cause}"
+            "The goal is dropped, but other work needs its changes. Update the result to have agents adapt "
+            f"that work, drop that work too, or restore the goal.\nThe reason: {needed.cause}"
         )
         return ActionResult(message, result_url(job.job_id), is_warning=True)
     return _report_drop("Dropped.", undone, job)
@@ -279,16 +281,18 @@ async def drop_goal(visit: Visit, form: Form) -> ActionResult:
 async def restore_goal(visit: Visit, form: Form) -> ActionResult:
     _, state = await visit.task()
     continuation = await steer_checked(visit, partial(Steering.retry, wanted=state.task.task_id))
-    return ActionResult("It is no longer dropped.", result_url(continuation.job_id), leaves_page=True)
+    return ActionResult("The goal is no longer dropped.", result_url(continuation.job_id), leaves_page=True)
 
 
 async def continue_task(visit: Visit, form: Form) -> ActionResult:
     job, state = await visit.task()
     task = state.task
     if (later := continuations(await visit.family(job)).get(task.task_id)) is not None:
-        return ActionResult("It is continued here already.", job_url(later.job_id), leaves_page=True)
+        return ActionResult(
+            "This later job continues the task already.", job_url(later.job_id), leaves_page=True
+        )
     if task.round != form.number("round"):
-        return ActionResult("It was continued already.", task_url(task))
+        return ActionResult("The task was continued already.", task_url(task))
     retry = partial(Steering.retry, wanted=task.task_id, limits=_read_choice(form))
     return await _steer(visit, retry, "Its agent goes on.")
 

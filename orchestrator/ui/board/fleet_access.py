@@ -74,7 +74,7 @@ class FleetSession:
             loaded = (await load_live_marks(store, self.fleet.topics.partitions)).values()
             if any(partition.fields[0] is None for partition in loaded):
                 remedy = "If this lasts, check that a projector runs: `convoy doctor`"
-                raise self.broker_error or Unavailable("Redis", "the logs are being folded into it", remedy)
+                raise self.broker_error or Unavailable("Redis", "it is still being filled from Kafka", remedy)
             by_projection.append(tuple((partition.owner, partition.offset) for partition in loaded))
         return ProjectionOffsets(*by_projection)
 

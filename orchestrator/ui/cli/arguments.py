@@ -37,7 +37,7 @@ TaskId = Annotated[
     str | None,
     typer.Argument(
         metavar="TASK",
-        help="The task's id, or its first characters. Default: the current branch's only matching one.",
+        help="The task's id, or its first characters. Default: this branch's only suitable task.",
         callback=not_empty("TASK", "`convoy tasks` lists the ids"),
     ),
 ]

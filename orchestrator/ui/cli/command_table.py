@@ -183,7 +183,7 @@ EVERYDAY: Mapping[str, Mapping[str, str]] = {
         "board": "Watch, answer and decide in the browser",
         "tell": "Send a message to an agent, also after its job has ended",
         "answer": "Answer the question of an agent",
-        "approve": "Accept a change on which the reviewers disagree, or: reject",
+        "approve": "Accept a change on which the reviewers disagree (or `reject` it)",
         "cancel": "Stop a job, or one of its agents",
         "retry": "Continue what has failed or was stopped",
         "why": "Show who wrote a line, and why",

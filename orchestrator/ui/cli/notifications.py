@@ -212,7 +212,7 @@ async def _stay_for_ci(fleet: Fleet, job: JobState, stop: asyncio.Event) -> None
             try:
                 patience.check(state.record, is_polled=is_polled)
             except Unavailable as error:
-                print_note(f"The fleet no longer stays for job {job.job_id}: {error}")
+                print_note(f"The fleet no longer waits for the CI of job {job.job_id}: {error}")
                 return
         await sleep_unless(stop, JOB_POLL_SECONDS)
 

@@ -411,7 +411,7 @@ async def _poll(
         if not is_explained and clock() - changed_at > SETTLE_SECONDS and control.is_disturbed:
             changed_at = clock()  # the cause is printed already
         if view is None and before is None and clock() - changed_at > PROJECTION_SECONDS:
-            reason = f"job {job_id} has not reached it after {PROJECTION_SECONDS:.0f} s"
+            reason = f"job {job_id} has not appeared in Redis after {PROJECTION_SECONDS:.0f} s"
             raise Unavailable(
                 "projection", reason, "Is `convoy projector` running? `convoy watch` resumes watching the job"
             )

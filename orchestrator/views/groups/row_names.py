@@ -30,7 +30,7 @@ async def resolve_row(jobs: Jobs, wanted: str) -> str:
     target = choose_target(short_names({*group.targets, *group.unusable}), parts["group"], parts["row"])
     if target not in group.targets:
         reason = f"{wanted!r} has no job: {group.unusable[target]}"
-        raise BadInput("job", reason, "Then repeat `convoy run --each`")
+        raise BadInput("job", reason, "Correct that, and repeat `convoy run --each`")
     return group.targets[target].current.job_id
 
 
@@ -49,7 +49,7 @@ def choose_target(names: Mapping[str, str], group: str, row: str) -> str:
         return matches[0]
     if matches:
         reason = f"{len(matches)} targets of group {group!r} end with {row!r}"
-        raise BadInput("job", reason, f"Give more of one: {_listed(sorted(matches), group)}")
+        raise BadInput("job", reason, f"Give one of these in full: {_listed(sorted(matches), group)}")
     nearest = get_close_matches(end, list(names.values()), n=len(names), cutoff=0)
     raise BadInput("job", f"group {group!r} has no target {row!r}", f"Give one of: {_listed(nearest, group)}")
 

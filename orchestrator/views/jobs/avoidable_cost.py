@@ -13,12 +13,12 @@ MUCH_SHARE = 0.2
 MUCH_USD = 0.25
 """Two runs of one job differ by a tenth, so a smaller share is noise. A few cents are not worth a line."""
 _TURN_REMEDIES = {
-    TurnReason.CONFLICT: "Most followed conflicts: give the work on the same code to one goal",
-    TurnReason.CONFIRMATION: "Most followed merges: give the work on the same code to one goal",
-    TurnReason.CHECK: "Most followed failed checks: add what they demand to your agent's instructions",
-    TurnReason.REVIEW: "Most followed reviews: add what they demand to your agent's instructions",
-    TurnReason.OBJECTION: "Most followed refused edits: add the project's rules to your agent's instructions",
-    TurnReason.RESTART: "Most followed stops: raise a tight --budget, and run `convoy doctor`",
+    TurnReason.CONFLICT: "Mostly after conflicts: give the work on the same code to one goal",
+    TurnReason.CONFIRMATION: "Mostly after merges: give the work on the same code to one goal",
+    TurnReason.CHECK: "Mostly after failed checks: add what they demand to your agent's instructions",
+    TurnReason.REVIEW: "Mostly after reviews: add what they demand to your agent's instructions",
+    TurnReason.OBJECTION: "Mostly after refused edits: add the project's rules to your agent's instructions",
+    TurnReason.RESTART: "Mostly after stops: raise a tight --budget, and run `convoy doctor`",
 }
 """The reasons of further turns. A first turn, a helper's, and one that the user asks for are needed."""
 _CACHE_REMEDY = "Make the check quicker"

@@ -63,7 +63,7 @@ def decision_of(job: JobState, state: TaskState) -> OpenDecision:
             return decision
     waiting = ", ".join(decision.task_id for decision in decisions)
     if decisions:
-        remedy = f"These tasks wait for one: {waiting}"
+        remedy = f"These tasks wait for a decision: {waiting}"
     else:
         remedy = "`convoy watch` shows when a vote is split"
     raise BadInput("TASK", f"task {task_id} is {state.status}, and waits for no decision", remedy)

@@ -316,7 +316,7 @@ def list_branch_points(view: JobView) -> Iterator[Point]:
     elif checked is not None and not checked.passed and not is_mended:
         yield Point(PointKind.RED, "the last check has not passed")
     if published.job_commit != published.commit and not job.has_gate:
-        text = f"it ran on commit {published.job_commit[:12]}, and the later ones came after it"
+        text = f"the check ran on commit {published.job_commit[:12]}, before the branch's later commits"
         yield Point(PointKind.CHECK, text)
 
 

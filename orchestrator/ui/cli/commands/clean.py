@@ -198,7 +198,7 @@ def _check_history(settings: Settings) -> None:
     is_in_docker = (settings.data / "kafka").is_dir() and not (settings.data / "kafka" / "logs").is_dir()
     if settings.kafka or is_in_docker:
         remedy = "Erase it there: convoy forget WORKSPACE --topics"
-        raise BadInput("--history", "it is on a broker that keeps no data in this directory", remedy)
+        raise BadInput("--history", "the jobs are in a Kafka whose data is not in this directory", remedy)
     if path := foreign_history(settings.data):
         raise BadInput("--history", f"it would remove {path}, which no fleet has written", "Move that away")
 

@@ -118,7 +118,7 @@ def show(
     console.print(plain(f"theirs: {proposed.role} ({proposed.agent_id}): {purpose_of(opened)}"))
     console.print(f"ours: the workspace after change {opened.sides.now.number}")
     if opened.conflict.failed_resolution is not None:
-        console.print(plain(f"The last resolution was returned: {opened.conflict.reason}"))
+        console.print(plain(f"The last resolution has failed the check: {opened.conflict.reason}"))
     if not clashes:
         console.print("Nothing clashes any more: `convoy conflicts resolve --take theirs` merges it.")
     for clash in clashes:
@@ -162,7 +162,9 @@ def resolve_conflict(
     ```
     """
     if sum((side is not None, content is not None, bool(merge_tool))) != 1:
-        raise BadInput("resolve", "one answer is needed", "Give --take, --file or --merge-tool")
+        raise BadInput(
+            "resolve", "exactly one resolution is needed", "Give one of --take, --file or --merge-tool"
+        )
 
     async def work(fleet: Fleet) -> Resolved:
         opened = await _load(fleet, conflict, workspace)

@@ -72,7 +72,7 @@ def init(
         bool,
         typer.Option(
             "--agent-setup",
-            help="Let the agent write the settings if detection falls short, or with --force.",
+            help="Let the agent write the settings if detection falls short; with --force, in any case.",
         ),
     ] = False,
     force: Annotated[bool, typer.Option("--force", help="Replace an existing convoy.toml.")] = False,

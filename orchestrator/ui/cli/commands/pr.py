@@ -44,7 +44,7 @@ def fix(
     watch: Annotated[bool, typer.Option("--watch", help="Continue until it is merged or closed.")] = False,
     budget: Annotated[
         float | None,
-        dollars_option("For all fixes; 0: no limit. Default: as for the job, or else 10 with --watch."),
+        dollars_option("Dollars for all fixes; 0: no limit. Default: the job's, or else 10 with --watch."),
     ] = None,
     rounds: Annotated[int, typer.Option(min=1, metavar="N", help="The most jobs to start for fixes.")] = 5,
     interval: Annotated[

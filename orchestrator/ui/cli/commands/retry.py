@@ -83,7 +83,7 @@ def retry_job(
         elif output is Output.JSON:
             print_json({"job_id": job_id, "task_id": state.task.task_id})
         elif continuation.is_restored:
-            stdout().print(f"The running job takes the goal back. Watch it: convoy watch {job_id[:SHORT_ID]}")
+            stdout().print(f"The running job restores the goal. Watch it: convoy watch {job_id[:SHORT_ID]}")
         else:
             short = state.task.goal_id[:SHORT_ID]
             news = "is at work already" if state.status.is_open else "goes on"

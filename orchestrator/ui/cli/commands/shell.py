@@ -71,7 +71,7 @@ def shell(
     """
     settings = load_settings()
     if share and not runs_application:
-        raise BadInput("--share", "only an application gets such a file", "Add --start")
+        raise BadInput("--share", "it gives a file to the application that --start runs", "Add --start")
     files = [os.path.abspath(file) for file in share or ()]
     words = command or []
     line = words[0] if len(words) == 1 else shlex.join(words)

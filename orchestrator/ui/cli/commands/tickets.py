@@ -28,7 +28,7 @@ def tickets(
     ] = "convoy",
     name: Annotated[str, typer.Option("--name", metavar="NAME", help="The name of the group.")] = "backlog",
     budget: Annotated[
-        float | None, dollars_option("The total for all tickets. convoy.toml limits each one.")
+        float | None, dollars_option("The total budget of all tickets. convoy.toml limits each one.")
     ] = None,
     max_targets: Annotated[
         int | None, typer.Option(min=1, metavar="N", help="Tickets at work at once. Default: 4.")

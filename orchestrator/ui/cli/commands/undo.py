@@ -122,7 +122,7 @@ def _settle(goal_id: str, choice: str, output: Output) -> None:
         for other in others:
             print_note(f"  {other.goal_id[:SHORT_ID]}  {other.title}")
         latest = others[-1].goal_id[:SHORT_ID] if others else None
-        undo_job(typer.prompt("The id of the goal that goes too", latest, err=True).strip())
+        undo_job(typer.prompt("The id of the other goal to drop", latest, err=True).strip())
     else:
         with_fleet(lambda fleet: terminal_control().steering(fleet).keep(goal_id), writes=True)
         print_note("The goal stays.")

@@ -55,7 +55,7 @@ def _check_files_come_first(arguments: Sequence[str]) -> None:
         raise BadInput(
             "GOAL",
             f"{stray!r} would be a goal, with an agent of its own",
-            "If so, put it before the other goals. Otherwise name it inside the quotes, or use --attach",
+            "If you mean that, put it before the others. Otherwise name it in the quotes, or use --attach",
         )
 
 

@@ -122,7 +122,9 @@ def write_tried(old: ReplacedFile, proposed: JobDefaults, setup: ProjectSetup) -
     must_ask = is_interactive() and setup.settings != ProjectSettings.of(old.defaults)
     if must_ask and not typer.confirm(f"Write this {FILE_NAME}?", default=True, err=True):
         print_note("Nothing was written. The same command offers these settings again, at no cost")
-        print_note(f"For others, accept these, and edit the file or run: convoy init --force {AGENT_SETUP}")
+        print_note(
+            f"To change them, accept them, then edit the file or run: convoy init --force {AGENT_SETUP}"
+        )
         raise typer.Exit(1)
     write_defaults(old, chosen, (), setup.comments)
 

@@ -162,7 +162,7 @@ class Actions:
         async def act(steering: Steering) -> str:
             stopped = await steering.cancel(task_id)
             assert isinstance(stopped, Stopped), "the id is a task's"
-            return "Its edits are kept, and r continues it" if stopped.is_stopped else stopped.summary
+            return "Its edits are kept. Press r to continue" if stopped.is_stopped else stopped.summary
 
         self._confirm(f"Stop the agent of {self._title}?", act)
 
@@ -175,9 +175,9 @@ class Actions:
             try:
                 await steering.undo(goal.drop_id, keeps_drop=True)
             except GoalNeeded as needed:
-                choices = "u has agents adapt that work, x drops it too, and r restores this goal"
+                choices = "Press u to have agents adapt that work, x to drop it too, or r to restore the goal"
                 return f"Dropped, but other work needs it: {needed.cause}\n{choices}"
-            return "Dropped. r restores it"
+            return "Dropped. Press r to restore the goal"
 
         stop = "stop its agent, and " if self.offers("stop") else ""
         self._confirm(f"{self._title}: {stop}drop {goal.dropped_part}?", act)
@@ -244,7 +244,7 @@ class Actions:
             await self.control.steer(partial(Steering.update, wanted=job_id, here=Path.cwd()))
             return "The update has started"
 
-        self.view.form.open(Dialog(f"Carry the result onto {one_line(self._inbox.branch)}?", {}, send))
+        self.view.form.open(Dialog(f"Update the result to fit {one_line(self._inbox.branch)}?", {}, send))
 
     def apply(self) -> None:
         inbox = self._inbox

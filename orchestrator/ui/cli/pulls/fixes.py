@@ -204,6 +204,6 @@ def _print_outcome(request: FixRequest, output: Output) -> None:
     if request.ending:
         parts.append(request.ending)
     if report.unsent:
-        parts.append(f"{counted(len(report.unsent), 'comment')} refused: run the command again")
+        parts.append(f"{counted(len(report.unsent), 'comment')} not posted: run the command again")
     parts += (f"skipped the {line}" for line in _skipped(report))
     print_line("; ".join(parts))

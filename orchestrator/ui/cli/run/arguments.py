@@ -30,7 +30,9 @@ def spec_of_arguments(arguments: Sequence[str], options: RunOptions, cache: Path
     """
     if (options.name, options.max_targets, options.max_prs) != (None, None, None) or options.agent_setup:
         raise BadInput(
-            "--each", "it is missing, and other options need it", "Add --each and the targets, or --separate"
+            "--each",
+            "it is missing, and --name, --max-targets, --max-prs or --agent-setup needs it",
+            "Add --each and the targets, or --separate",
         )
     if (until := options.job.get("until")) is not None:
         issue_flag = "--issue" if options.job.get("issue") else ""

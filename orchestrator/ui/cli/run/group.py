@@ -61,7 +61,7 @@ def run_group(arguments: Sequence[str], options: RunOptions) -> None:
         raise BadInput("--name", "it is missing", "Name the group, for example: --name httpx")
     for option in options_with(InGroup.REFUSED):
         if options.job.get(option.name):
-            raise BadInput(option.flag, "it is for one repository", "Leave it out, or --each")
+            raise BadInput(option.flag, "it can't be combined with --each", "Leave out one of them")
     limits = limits_of(options, options.name)
     group = GroupSpec(**limits)
     (typed,) = read_goals([_goal_in(arguments)])

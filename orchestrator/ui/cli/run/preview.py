@@ -116,7 +116,7 @@ def _show_survey(job_preview: Preview, expected: ExpectedAgents, output: Output)
     if spec.groundwork:
         console.print(f"groundwork  {short_line(spec.groundwork)}")
     has_equal = any(share.equal for share in surveyed.shares)
-    later = "; more if equal messages have no common cause" if has_equal else ""
+    later = "; more if problems with the same message have different causes" if has_equal else ""
     agents = " and ".join(expected.describe(TaskSpec(role=role)) for role in spec.pipeline.generate)
     console.print(plain(f"tasks       {len(surveyed.shares):,}, by {agents}{later}"))
     _show_some(console, [plain(title_of(share)) for share in surveyed.shares])

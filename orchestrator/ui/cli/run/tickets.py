@@ -119,7 +119,8 @@ class TicketsCommand:
     def _report_kept_budget(self, group: GroupSpec) -> None:
         if group.asked_usd and group.asked_usd != group.usd:
             print_note(
-                f"The group keeps its budget of {dollars(group.usd)}, since a restart undoes no change. "
+                f"The budget stays at {dollars(group.usd)}: it was changed after you first passed "
+                f"`--budget {group.asked_usd:g}`. "
                 "To set another, start with a different --budget, or run: "
                 f"convoy retry {self._group_argument} --budget DOLLARS"
             )

@@ -152,7 +152,7 @@ def _pull_goal_rows(inbox: BranchInbox, record: PullRecord) -> Iterator[tuple[st
 def _lost_branch_notes(inbox: BranchInbox) -> Iterator[str]:
     if inbox.is_branch_gone and inbox.to_apply and inbox.pull_request is None:
         titles = quoted_titles(goal.title for goal in inbox.to_apply)
-        yield f"The branch {inbox.branch} is gone, so no job carries {titles}"
+        yield f"The branch {inbox.branch} is gone, so later jobs will not include {titles}"
 
 
 def _step_rows(step: NextStep) -> Iterator[tuple[str, str]]:

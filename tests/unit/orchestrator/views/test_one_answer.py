@@ -470,7 +470,7 @@ def test_restoring_a_goal_does_not_wait_for_the_running_job(jobs, monkeypatch, c
     jobs.undo(goal_id)
     with held_job(jobs, "add c") as running:
         retry_command.retry_job.__wrapped__(goal_id, limits={})
-    assert f"takes the goal back. Watch it: convoy watch {running.job_id[:8]}" in capsys.readouterr().out
+    assert f"restores the goal. Watch it: convoy watch {running.job_id[:8]}" in capsys.readouterr().out
 
 
 def test_a_goal_that_was_applied_while_its_job_runs_is_not_called_ready(jobs, monkeypatch):

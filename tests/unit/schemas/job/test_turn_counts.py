@@ -167,9 +167,9 @@ def test_the_summary_names_an_avoidable_cost_only_if_it_is_much(world, first_usd
 
 def test_the_remedy_is_for_the_largest_part(world):
     pay_turn(world, TurnReason.CHECK, 1)
-    assert avoidable(world).startswith("$1.00 for further turns. Most followed failed checks: ")
+    assert avoidable(world).startswith("$1.00 for further turns. Mostly after failed checks: ")
     pay_turn(world, TurnReason.CONFLICT, 2)
-    assert avoidable(world).startswith("$3.00 for further turns. Most followed conflicts: ")
+    assert avoidable(world).startswith("$3.00 for further turns. Mostly after conflicts: ")
     pay_turn(world, TurnReason.CHECK, 5, expired_usd=4.5)
     line = avoidable(world)
     assert line.startswith("$4.50 for caches that expired during waits, $3.50 for further turns. ")

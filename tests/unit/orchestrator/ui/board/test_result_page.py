@@ -219,7 +219,7 @@ def test_the_diff_of_a_goal_has_apply_only_if_it_is_the_whole_result(jobs):
     job = jobs.run("a", "b")
     part, _ = read(jobs, job, goal=goal_ids(job)["a"])
     assert "Apply to main" not in part
-    assert "Apply is on the whole result" in part
+    assert "To apply, show the whole result" in part
     jobs.undo(goal_ids(job)["b"])
     whole, _ = read(jobs, job, goal=goal_ids(job)["a"])
     assert "Apply to main" in whole

@@ -195,13 +195,15 @@ def test_retry_in_the_row_of_a_failed_goal_leaves_a_stopped_goal_alone(user):
     user.assert_state(job, "stopped", "stopped", "Retry", "Drop")
     history = element(user.read(task_page, job, task=goal_ids(job)["stopped"]), "section", "history")
     assert badges(history)[-1] == "stopped"
-    assert "Run all that this job has left: “stopped”, “broken”?" in questions(user.read(job_page, job))
+    assert "Retry the unfinished work of this job: “stopped”, “broken”?" in questions(
+        user.read(job_page, job)
+    )
 
     user.failing.clear()
     user.click(element(user.read(overview, job), "section", "needs"), "Retry")
     user.assert_state(job, "broken", "ready", "Drop")
     user.assert_state(job, "stopped", "stopped", "Retry", "Drop")
-    assert "Run all that this job has left: “stopped”?" in questions(user.read(overview, job))
+    assert "Retry the unfinished work of this job: “stopped”?" in questions(user.read(overview, job))
 
 
 def test_a_job_names_only_the_goals_that_it_has_still_left(user):

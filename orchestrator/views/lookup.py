@@ -398,7 +398,7 @@ async def find_job(projection: Jobs, wanted: str | None) -> JobState:
 
 
 def find_earlier_turns(task: Task, family: Sequence[JobState]) -> list[GoalTask]:
-    """Return the tasks that this one continues, the oldest first."""
+    """Return the tasks of earlier jobs whose conversation `task` continues, the oldest first."""
     return [
         GoalTask(job, job.tasks[task_id])
         for task_id in reversed(task.continues)

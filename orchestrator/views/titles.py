@@ -118,7 +118,10 @@ def label_of(state: TaskState) -> str:
 
 
 def subject_of(task: Task) -> str:
-    """Return what a task is about: its file, or the start of its goal. Empty for git and the check."""
+    """Return a short name for a task: its file, or the start of its goal.
+
+    The name is empty for the tasks of the git worker and for the check.
+    """
     if task.plan_scope and (progress := task.plan_scope.progress):
         return "comparison with the request" if progress.is_final else "review of the plan"
     subjects = _SUBJECTS_WITH_PATH if task.path else _SUBJECTS

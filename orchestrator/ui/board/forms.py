@@ -17,7 +17,7 @@ MAX_FIELDS = 2_000
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """The values of each field. A method raises `BadInput` if its field has the wrong kind of value."""
+    """The fields and files of a submitted form. A method raises `BadInput` for a value of the wrong kind."""
 
     fields: Mapping[str, Sequence[str]]
     files: Mapping[str, Sequence[Upload]] = field(default_factory=dict)

@@ -31,7 +31,7 @@ _REVIEWER_SECONDS = 365 * 24 * 3600
 
 @dataclass(frozen=True, slots=True)
 class Guard:
-    """The access rules of one board."""
+    """Checks each request to a board: its host, its origin, and its token or cookie."""
 
     options: BoardOptions
 

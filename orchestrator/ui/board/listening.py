@@ -56,7 +56,7 @@ class BoardOptions:
 
     @property
     def is_personal(self) -> bool:
-        """Whether only this machine reaches the board, so that its visitor is the user who runs it."""
+        """Whether the board listens only on loopback, so that its visitor is the user who runs it."""
         return all(host in (LOOPBACK, "localhost", "::1") for host in self.hosts)
 
 

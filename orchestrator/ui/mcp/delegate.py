@@ -51,7 +51,10 @@ class Launched:
 
 
 class Delegate(AsyncClient):
-    """A client that keeps to a project's convoy.toml, and changes only the jobs of its repository."""
+    """The client behind the MCP tools, which limits what the user's own agent may do.
+
+    Its jobs keep to the budget and the commands of convoy.toml, and it changes no job of another repository.
+    """
 
     def __init__(self, defaults: PinnedDefaults) -> None:
         super().__init__(defaults.directory)

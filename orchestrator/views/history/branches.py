@@ -13,7 +13,7 @@ from codeconvoy.workers.git.trees import files_of
 async def change_on_branch(
     fleet: Fleet, workspace: str, path: str, repository: Path | str, branch: str
 ) -> int:
-    """Return the last change that left a file with the lines that it has on a branch.
+    """Return the number of a workspace's last change after which a file was as a git branch has it.
 
     Contents are compared, because migrated and squashed commits do not name their changes.
 

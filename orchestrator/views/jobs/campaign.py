@@ -48,7 +48,7 @@ class Silenced:
 
 @dataclass(frozen=True, slots=True)
 class CampaignView:
-    """A campaign at one moment."""
+    """The progress of a campaign: its problems left, their cost, a forecast, and failed fixes."""
 
     finder: str
     pilot: Pilot

@@ -56,7 +56,11 @@ from codeconvoy.workers.runtime.projection.undoes import is_undo
 
 @dataclass(frozen=True, slots=True)
 class JobView:
-    """A job at one moment. It does no IO: `read_job_view` reads what the job's state lacks."""
+    """A job's state, with properties that answer what front ends ask, such as its status and cost.
+
+    It does no IO. `read_job_view` reads what the job's state lacks, such as the gate and the agents'
+    activity.
+    """
 
     job: JobState
     observed: Observations = NOTHING_OBSERVED

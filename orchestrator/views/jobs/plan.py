@@ -21,7 +21,10 @@ _NAMES_SHOWN = 12
 
 @dataclass(frozen=True, slots=True)
 class PlanView:
-    """A plan at one moment. Its texts come from the planner, and are not escaped."""
+    """A job's plan: its steps, their order, its revisions, and the planner's verdict.
+
+    Its texts come from the planner, and are not escaped.
+    """
 
     steps: tuple[StepStatus, ...]
     """The steps, also those that were withdrawn or declined, and those of the jobs that a retry continues."""

@@ -408,7 +408,7 @@ class BranchResult:
 
     @cached_property
     def problem(self) -> str:
-        """Why the latest job has not succeeded, if none of its goals shows that."""
+        """A line on why the latest job has not succeeded; empty if a goal's status explains that."""
         view = self.views[-1]
         job = view.job
         if not job.ended or not has_work_left(job) or view.status == DROPPED:

@@ -88,7 +88,7 @@ async def read_inbox(fleet: Fleet, directory: Path) -> BranchInbox | None:
 
 
 async def read_inbox_of(fleet: Fleet, job: JobState, directory: Path | None = None) -> BranchInbox | None:
-    """Return the result that a job is part of; None if it was refused, or only plans."""
+    """Return the result that a job is part of; None if the job was refused, or only plans."""
     finder = BranchFinder()
     repository = finder.repository_of(job)
     around = await jobs_around(fleet.jobs(), job)

@@ -33,7 +33,7 @@ UNGROUPED_PATHS = 2
 
 
 class PointKind(StrEnum):
-    """What a point is about, in the order of urgency. The value labels its line."""
+    """The kinds of points under "Read first", the most urgent first. The value is the line's label."""
 
     NOT_MET = "not met"
     BLOCKED = "blocked"
@@ -146,7 +146,7 @@ def _noun_for(kind: PointKind) -> str:
 
 
 def list_goal_points(goal: GoalView) -> Iterator[Point]:
-    """Yield the points on the present state of a goal, and those that its agents have reported."""
+    """Yield a goal's points for "Read first": its failure or question, and its agent's caveats."""
     states = [task.state for task in goal.authors]
     for state in states:
         yield from _list_task_points(state, goal)

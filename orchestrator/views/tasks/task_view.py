@@ -28,7 +28,10 @@ from codeconvoy.workers.coding.turns.activities import Activity
 
 @dataclass(frozen=True)
 class TaskView:
-    """A task at one moment. `JobView.task` returns one with all that is known of its job."""
+    """A task's state, with properties that answer what front ends ask, such as why it waits.
+
+    `JobView.task` returns one that has all that is known of the task's job.
+    """
 
     job: JobState
     state: TaskState
@@ -161,7 +164,7 @@ class TaskView:
 
     @property
     def answer(self) -> str:
-        """Its coding agent's final message, if that answers the goal or explains why nothing was edited."""
+        """The coding agent's final message, if that answers the goal or explains the lack of edits."""
         if isinstance(self.state.result, Worked):
             return self.state.result.summary
         return ""

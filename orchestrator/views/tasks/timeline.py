@@ -65,7 +65,10 @@ _NEW_TRY = (TaskStatus.DISPATCHED, TaskStatus.WAITING, TaskStatus.HUMAN)
 
 
 class Timeline:
-    """Folds the facts of one job, and keeps the history of each task. It reads no clock."""
+    """Replays the records of one job, and keeps each task's phases and the ends of its rounds.
+
+    All times come from the records: it reads no clock.
+    """
 
     def __init__(self, job_id: str) -> None:
         self.job = JobState(job_id=job_id)

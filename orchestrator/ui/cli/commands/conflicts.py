@@ -213,7 +213,11 @@ def _tool_choice(opened: LoadedConflict, command: str) -> Choice:
 
 
 def run_merge_tool(path: str, sides: Sides, command: str, last_text: bytes | None) -> bytes:
-    """Run the user's merge tool, and return its result. MERGED begins as `last_text`, or as git's merge."""
+    """Run the user's merge tool on one conflicting file, and return the content that it leaves.
+
+    The command gets the files BASE, LOCAL, REMOTE and MERGED in its environment. MERGED begins as
+    `last_text`, the user's failed resolution, or else as git's merge.
+    """
     local = sides.ours or b""
     remote = sides.theirs or b""
     contents = {

@@ -1,4 +1,4 @@
-"""`convoy orchestrator | projector | detector | worker | host`: one process of a fleet each."""
+"""The commands that each run one process of a fleet: orchestrator, projector, detector, worker, host."""
 
 import asyncio
 import faulthandler

@@ -7,7 +7,10 @@ from rich.text import Text
 
 
 class Page:
-    """Texts under a title. A page that is scrolled to its end follows the texts that are added."""
+    """A scrollable text with a title, in the live view.
+
+    If it is scrolled to its end, it keeps showing the end as lines are added.
+    """
 
     def __init__(self, title: str, texts: Iterable[Text] = (), *, follows: bool = True) -> None:
         self.title = title

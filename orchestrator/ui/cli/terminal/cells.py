@@ -78,7 +78,11 @@ def fitted(line: str, width: int) -> str:
 
 
 def fitted_distinctly(lines: Sequence[str], width: int) -> list[str]:
-    """Fit lines to a width. Those that would then look the same, as paths do, are cut in the middle."""
+    """Pad or cut lines to a width, so that different lines still look different.
+
+    If two lines would be equal after cutting their ends, as long paths often are, their middle is cut
+    instead.
+    """
     cut = Counter(fitted(line, width) for line in set(lines))
     distinct = (line if cut[fitted(line, width)] == 1 else _without_middle(line, width) for line in lines)
     return [fitted(line, width) for line in distinct]

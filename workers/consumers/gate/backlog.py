@@ -1,8 +1,8 @@
-"""Decides which queued proposals are stacked next, so that a doubtful one holds up nobody. Pure.
+"""Decides which queued proposals the gate checks next, so that a slow or postponed one blocks no other.
 
-It chooses before the proposals are read. A rule about their files belongs in `stacking`.
-
-Like the runs, this is only in a worker's memory. If it is lost, the waits begin again.
+The module is pure. It chooses from the queue's entries before the proposals are read, so a rule about their
+files belongs in `stacking`. A `Backlog` exists only in a worker's memory. If it is lost, the waits begin
+again.
 """
 
 import math
@@ -25,7 +25,7 @@ MAX_EARLY_IN_A_ROW = 3
 
 @dataclass(slots=True)
 class _Ticket:
-    """A queued proposal that has been stacked."""
+    """The gate's notes on one queued proposal, from the first time that the proposal was part of a stack."""
 
     edits: int
     """A fingerprint of its edits, which is the same if it comes again unchanged."""
@@ -38,7 +38,7 @@ class _Ticket:
 
 @dataclass(frozen=True, slots=True)
 class _Place:
-    """The place in the queue of a proposal that was sent back without proof."""
+    """The queue position of a proposal that was sent back without a control run, and a hash of its edits."""
 
     proposal: int
     edits: int
@@ -54,7 +54,10 @@ def _remember() -> LRUCache[object, float]:
 
 @dataclass(slots=True)
 class Backlog:
-    """The history of one workspace's queue. Times are seconds on one clock."""
+    """Remembers which proposals of a workspace's queue were postponed, found slow, or sent back for free.
+
+    Times are seconds on one clock.
+    """
 
     _tickets: dict[int, _Ticket] = field(default_factory=dict)
     _slow: LRUCache[object, float] = field(default_factory=_remember)
@@ -79,7 +82,11 @@ class Backlog:
     """The offset of the earlier proposal whose place each proposal has."""
 
     def choose(self, queue: Sequence[QueueEntry], now: float) -> tuple[QueueEntry, ...]:
-        """Return the proposals for the next stack: the new ones, or else the postponed, or one slow one."""
+        """Return the queued proposals that the gate should stack and check next.
+
+        Proposals that were never postponed come first. If there is none, all postponed ones are returned as
+        soon as one is due. A proposal that makes the check slow comes last, and alone.
+        """
         self._tickets = {
             entry.proposal: ticket for entry in queue if (ticket := self._tickets.get(entry.proposal))
         }
@@ -93,7 +100,10 @@ class Backlog:
         return tuple(entry for entry in queue if self._due(entry) <= now)[:1]
 
     def admit(self, items: Iterable[Stacked], order: int) -> None:
-        """Note the proposals of a stack. `order` is that of the next run."""
+        """Start to track those proposals of a stack that are not tracked yet.
+
+        `order` is the sequence number that the next run of the check will get.
+        """
         for item in items:
             queued = item.record.payload
             assert isinstance(queued, Proposed), "only proposals are queued"
@@ -104,9 +114,10 @@ class Backlog:
         return place is not None and place.proposal < entry.proposal
 
     def restore_place(self, entry: QueueEntry, proposed: Proposed) -> bool:
-        """Give a proposal its task's earlier place if its edits are the same. Return whether they are.
+        """Give a task its earlier queue position back if it has proposed the same edits again.
 
-        Of two changes that fail only together, the later one is blamed. A flaky test must not swap them.
+        Return whether it has. Of two changes that fail only together, the later one is blamed, so a flaky
+        test that sends the earlier one back must not swap them.
         """
         place = self._vacated.pop(entry.task_id, None)
         if place is None or place.edits != _fingerprint(proposed):
@@ -115,7 +126,10 @@ class Backlog:
         return True
 
     def is_slow(self, entry: QueueEntry) -> bool:
-        """Return whether a run with exactly these edits was cut short, so that they get the whole limit."""
+        """Return whether a check run with exactly this proposal's edits was stopped as too slow.
+
+        The next run with these edits then gets the gate's whole time limit.
+        """
         ticket = self._tickets.get(entry.proposal)
         return ticket is not None and ticket.edits in self._slow
 
@@ -145,7 +159,10 @@ class Backlog:
         )
 
     def may_go_first(self, item: Stacked) -> bool:
-        """Return whether a proposal could be put first, so that its agent sees a failure early."""
+        """Return whether a suspect may be checked ahead of the others, to show its agent a failure early.
+
+        The agent must still have its free round for that, and each proposal is put first only once.
+        """
         is_free = Doubt.EARLY in self.standing_of(item, 0.0, 0.0).free
         return is_free and not self._tickets[item.entry.proposal].was_put_first
 
@@ -163,7 +180,11 @@ class Backlog:
     def note_question(
         self, entry: QueueEntry, doubt: Doubt, run: CheckRun, now: float, contested: Sequence[str]
     ) -> None:
-        """Note that a proposal is sent back in spite of a doubt."""
+        """Note that a proposal was sent back although the failure may not be its fault.
+
+        A task gets only one free round for each kind of `Doubt`. `contested` are the folders to which both
+        the proposal and newly landed changes add files.
+        """
         if run.is_warm:
             self._failed_warm[self._tickets[entry.proposal].edits] = now
         # The stopped commands may fail too, so the first notice of a partial run leaves another one free.
@@ -189,13 +210,17 @@ class Backlog:
         self._asked.pop((task_id, None), None)
 
     def give_way(self, suspect: QueueEntry, corrections: set[int]) -> bool:
-        """Let users' corrections overtake the proof of a suspect's blame. Return whether one is new."""
+        """Mark the proposals that follow a user's message as urgent, and return whether any is newly so.
+
+        `corrections` are their offsets. They are checked before the runs that would prove the `suspect` at
+        fault.
+        """
         others = corrections - self._urgent - {suspect.proposal}
         self._urgent |= others
         return bool(others)
 
     def unblock(self) -> None:
-        """Note that the head has passed, or a change has landed."""
+        """Reset how long each job has waited for a red head: the head has passed, or a change has landed."""
         self._blocked.clear()
 
     def _due(self, entry: QueueEntry) -> float:

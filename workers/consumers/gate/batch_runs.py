@@ -1,8 +1,9 @@
-"""Makes the runs that `Inspection` compares: the whole check on a prefix, and the old tests on its code.
+"""Makes the check runs by which `Inspection` finds out whether a batch of proposals weakens tests.
 
-Old tests run by name if they can be selected. A failure of that run counts only if their new versions pass in
-the same way, since a test may need the others, or the command may demand a coverage. Otherwise the whole
-check runs with the old tests.
+There are two kinds: the whole check with the proposals, and the head's old tests on the proposals' new code.
+If possible, only the affected old tests run, selected by name. A failure of such a run counts only if the new
+versions of these tests pass when they are selected in the same way, since a test may need the others, or the
+command may demand a coverage. Otherwise the whole check runs with the old tests.
 """
 
 import asyncio
@@ -30,7 +31,7 @@ MAX_SELECTED = 200
 
 @dataclass(slots=True)
 class BatchRuns:
-    """The runs on the prefixes of one stack. Each is made when it is first needed."""
+    """Runs the check, or old tests, on the first n proposals of one stack, each when it is first needed."""
 
     checks: RecordedChecks
     stack: Stack
@@ -53,7 +54,10 @@ class BatchRuns:
     async def with_old_tests(
         self, head: SnapshotTree, prefix: int, diff: TestDiff, selected: list[SourceTest], attempt: int
     ) -> RunResult:
-        """Return the result of the head's tests on a prefix. If none is `selected`, all of them run."""
+        """Run the head's version of the tests on the code of a stack's first `prefix` proposals.
+
+        Only the `selected` tests run if the command can select them. If that list is empty, all tests run.
+        """
         if not diff.changes_code:
             return await self.result(0)
         # An old test may hang on the new code, while the queue waits.
@@ -69,7 +73,7 @@ class BatchRuns:
         return _result_of(await self._run(whole, attempt))
 
     async def arguments_for(self, head: SnapshotTree, tests: list[SourceTest]) -> tuple[str, ...]:
-        """Return the arguments that select all of these tests; none if that is impossible."""
+        """Return the arguments that make `recheck` or the check run only these tests; () if impossible."""
         if not 0 < len(tests) <= MAX_SELECTED or self.settings.other_checks:
             return ()
         before = await self._whole_run(0)

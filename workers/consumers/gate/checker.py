@@ -34,7 +34,7 @@ from codeconvoy.workers.tasks.command_outputs import CommandOutputs
 
 @dataclass(frozen=True, slots=True)
 class CheckRequest:
-    """One run that the gate needs."""
+    """Asks for one run of the check, or of some tests, on the first `prefix` proposals of a stack."""
 
     stack: Stack
     prefix: int
@@ -177,14 +177,20 @@ class SandboxChecker(Checker):
 
 
 def task_for(stack: Stack, prefix: int) -> Task:
-    """Return the task for which a run counts: that of the last proposal in it, or for the head the first."""
+    """Return the task under which a check run on a prefix is logged: that of the prefix's last proposal.
+
+    A run on the head alone (prefix 0) is logged under the task of the stack's first proposal.
+    """
     last = stack.items[max(prefix, 1) - 1].entry
     queued = Queued(task_id=last.task_id, round=last.round, proposal=last.proposal)
     return gate_task(stack.head.name, last.job_id, queued)
 
 
 def paths_from_every_folder(tree: SnapshotTree) -> set[str]:
-    """Return each file's path from each folder above it: a check may change to any of them."""
+    """Return each file's path relative to each folder above it: `a/b/c.py`, `b/c.py` and `c.py`.
+
+    A check may `cd` into any of these folders, and its test report then names files from there.
+    """
     return {path.split("/", level)[-1] for path in tree.files for level in range(path.count("/") + 1)}
 
 

@@ -1,7 +1,8 @@
-"""Recognises failed changes whose repairs would collide, as with three migrations of one number. Pure.
+"""Recognises failed proposals whose repairs would collide again if agents made them at the same time.
 
-If the second and the third were repaired side by side, both would take the next number. So each claims
-the folder: see `workspace.claims`. A wrong answer here decides no landing and no blame.
+Suppose that three agents each add migration 0005, and the first one lands. If the other two were repaired
+side by side, both would take 0006. So each of them claims the migrations' folder, and they take turns: see
+`workspace.claims`. The module is pure, and a wrong answer here decides no landing and no blame.
 """
 
 from collections.abc import Iterable
@@ -11,7 +12,7 @@ from codeconvoy.schemas.workspace.landing import Changed
 
 
 def find_contested_folders(own: Iterable[Changed], landed: Iterable[Changed]) -> tuple[str, ...]:
-    """Return the folders to which a change and the work that has overtaken it both add files."""
+    """Return the folders to which both a proposal (`own`) and the newly `landed` changes add files."""
     return tuple(sorted(list_grown_folders(own) & list_grown_folders(landed)))
 
 

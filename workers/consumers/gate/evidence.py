@@ -16,7 +16,10 @@ from codeconvoy.workers.checks.spread import Split
 
 @dataclass(frozen=True, kw_only=True)
 class CheckRun(CommandOutcome):
-    """An outcome of the check, with its place in the search. `junit` is None unless it lists a test."""
+    """The outcome of one run of the check at the gate, with the kind of the run and its sequence number.
+
+    `junit` is None unless the report lists a test.
+    """
 
     tests: tuple[str, ...] = ()
     """The tests to which the run was limited; empty: it was the whole check."""
@@ -38,7 +41,10 @@ class CheckRun(CommandOutcome):
 
     @property
     def is_tentative(self) -> bool:
-        """Whether the run has failed in a way that may guide the search, but can blame nobody."""
+        """Whether this failure can't blame a proposal, although it helps to find the suspect.
+
+        That is so if the run was stopped after its first failure, or has failed only on another runner.
+        """
         return self.is_partial or self.is_unconfirmed
 
     @property
@@ -48,7 +54,10 @@ class CheckRun(CommandOutcome):
 
     @property
     def is_verdict(self) -> bool:
-        """Whether the run may land or blame any change. The others guide the search, or land warm."""
+        """Whether this was a full run, on which the gate may land or blame a proposal.
+
+        A run of selected tests is not. Nor is a run with caches, if the job wants its check run from scratch.
+        """
         return not (self.tests or self.is_warm)
 
 
@@ -67,14 +76,17 @@ class Doubt(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Standing:
-    """What has happened to a proposal at the gate."""
+    """The history of one queued proposal at the gate: how long it has waited, and its free rounds."""
 
     since: int = 0
     """The `order` of the first run after the proposal was queued or postponed."""
     expired: Collection[Doubt] = ()
-    """The doubts for which it has waited long enough."""
+    """The doubts, such as a red head, for which the proposal has been postponed long enough."""
     free: Collection[Doubt] = ()
-    """The doubts about which its agent may still be asked for free. Empty if its author is a person."""
+    """The doubts for which the proposal may still go back to its agent without costing a round.
+
+    Empty if its author is a person.
+    """
     has_agent: bool = True
     is_slow: bool = False
     """A run with the same edits was cut short, perhaps on an older head."""
@@ -86,7 +98,7 @@ class Standing:
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """All that the search knows of a stack."""
+    """The input of the gate's search: the check runs on each prefix of a stack, and the head's history."""
 
     runs: Sequence[Sequence[CheckRun]]
     """The runs on each prefix, from the head to the whole stack."""
@@ -100,7 +112,7 @@ class Evidence:
     was_green: bool = False
     """A snapshot of the workspace has passed, or one of a workspace whose goals it has got."""
     is_pass_inherited: bool = False
-    """That pass was before a carry or an update, so a red head is due to the user's commits."""
+    """The result has passed only before a carry or an update, so a red head is due to the user's commits."""
     has_head_passed: bool = False
     """The head itself has passed, so a failure of the head has an outside cause."""
     is_head_red: bool = False
@@ -125,12 +137,12 @@ class Evidence:
 
     @property
     def prefixes(self) -> range:
-        """The prefixes that could land."""
+        """The numbers of proposals that could land together: from 1 to the size of the stack."""
         return range(1, len(self.runs))
 
     @property
     def head(self) -> CheckRun:
-        """The latest verdict on the head."""
+        """The latest full run of the check on the head alone, without any queued proposal."""
         return self.verdicts(0)[-1]
 
     @property
@@ -139,7 +151,7 @@ class Evidence:
 
     @property
     def is_head_failing(self) -> bool:
-        """Whether the head's latest run has failed, here or by the log."""
+        """Whether the head's latest full run has failed. Without such a run: whether the log has it red."""
         verdicts = self.verdicts(0)
         return not verdicts[-1].has_passed if verdicts else self.is_head_red
 
@@ -153,7 +165,11 @@ class Evidence:
 
     @property
     def has_red_report(self) -> bool:
-        """Whether the head's failed tests are known. An outage of all tests would excuse anything."""
+        """Whether the head has failed with a test report, so that new failures can be told from old.
+
+        A report without any passed test does not count if tests have passed before: an outage that fails all
+        tests would excuse any proposal.
+        """
         head = self.head
         if head.junit is None or not head.junit.failed:
             return False
@@ -162,9 +178,11 @@ class Evidence:
         return bool(head.junit.passed) or not is_outage
 
     def runs_on(self, prefix: int) -> list[CheckRun]:
-        """Return a prefix's runs. If the head has recovered, omit failures up to the head's last one.
+        """Return those check runs on the first `prefix` proposals that still count.
 
-        If the head fails, omit tentative failures: only whole reports can be compared with the head's.
+        If the head has failed and then passed again, as after an outage, failures up to the head's last
+        failure are left out. While the head fails, tentative failures are left out, since only a whole report
+        can be compared with the head's.
         """
         head = [run for run in self.runs[0] if run.is_verdict]
         if prefix == 0 or (head and not head[-1].has_passed):
@@ -176,7 +194,10 @@ class Evidence:
         return [run for run in self.runs_on(prefix) if run.is_verdict]
 
     def first_prefix_with(self, argument: str) -> int:
-        """Return the prefix that creates the file in an argument of `recheck`; 0 if none does."""
+        """Return the position of the proposal that creates a test's file; 0 if no proposal does.
+
+        `argument` selects the test for `recheck`, as `tests/test_cart.py::test_total` does.
+        """
         file = f"/{argument.partition('::')[0]}"  # the check may start in any folder
         creators = (
             prefix for prefix, paths in self.added.items() if any(f"/{path}".endswith(file) for path in paths)
@@ -184,11 +205,11 @@ class Evidence:
         return min(creators, default=0)
 
     def is_due(self, prefix: int) -> bool:
-        """Return whether a prefix has no verdict since the first proposal was queued, or postponed."""
+        """Return whether a prefix has had no full run since the first proposal was queued or postponed."""
         return not any(run.order >= self.first.since for run in self.verdicts(prefix))
 
     def regressions(self, prefix: int, run: CheckRun) -> Regressions:
-        """Return the tests that are worse in a run on a prefix than on the head."""
+        """Return the tests that fail or are missing in `run` on a prefix, compared with the head's run."""
         if run.junit is None:
             return Regressions()
         # In a stack, one's repair would excuse another's new failure. So would the end of an outage.

@@ -1,12 +1,13 @@
-"""The gate's worker. Each step stacks the queue on the head, and searches until it can land or reject.
+"""The gate's loop: merges the queued proposals onto the head, runs the check, and lands or rejects them.
 
-It decides nothing by itself: the workspace's fold ignores its records if the head or the queue has moved. So
-it may die at any moment, and two of them may serve one workspace. Runs overlap if runners are idle:
-`schedule` has an example.
+The loop only writes records to `proposals`, and the workspace's fold ignores them if the head or the queue
+has moved meanwhile. So a worker may die at any moment, and two workers may serve one workspace. `search`
+chooses each move. Runs overlap if runners are idle: `schedule` has an example.
 
-Before a run, a change waits briefly for the job's other agents, so that their changes can share that run.
-A slow run of a single change begins before that wait is over, and is stopped if a second one comes in time.
-A run also restarts if the last rework on top of its changes comes in its first half.
+Before a run, a proposal waits briefly for the job's other agents, so that their proposals can share that run.
+If the check is slow, the run of a single proposal begins before that wait is over, and is stopped if a second
+proposal comes in time. A run also restarts if, during its first half, the last agent that was reworking its
+change on top of the stacked proposals finishes.
 """
 
 import asyncio
@@ -143,11 +144,11 @@ class Gate:
             await runs.stop()
 
     def count_wanted(self) -> int:
-        """Return the number of runs that would start now if there were idle runners."""
+        """Return how many further check runs the gates would start now if there were idle runners."""
         return sum(runs.wanted for runs in list(self._open.values()))
 
     async def serve(self, workspace: str, proposal: int) -> None:
-        """Run steps until the proposal at this offset has left the queue.
+        """Check, land and reject queued proposals, until the one at offset `proposal` has left the queue.
 
         Raises:
             Unavailable: no check can run now.
@@ -187,7 +188,10 @@ class Gate:
             await self._step(head, chosen, memory)
 
     async def serve_before_commit(self, workspace: str) -> None:
-        """Serve the queue first if the last run was for a commit too, so that commits can't starve it."""
+        """Work on the queue before a user's commit is checked, if the last run was also for a commit.
+
+        Otherwise a user who commits often would starve the agents' proposals.
+        """
         head = await self._workspaces.view(workspace)
         if head is None or not head.gate.queue:
             return
@@ -196,9 +200,10 @@ class Gate:
             await self.serve(workspace, head.gate.queue[0].proposal)
 
     async def land_commit(self, task: Task, merged: MergedCommit) -> None:
-        """Land a commit of the user if the head passes with it. Its task has the gate's lane: no step runs.
+        """Run the check on the head merged with a new commit of the user, and land the commit if it passes.
 
-        If no work has landed yet, finished changes share the commit's run, and don't wait for it.
+        The tasks of one gate run one at a time, so the queue is not served meanwhile. If no work of an agent
+        has landed yet, the queued proposals share the commit's run instead of waiting for it.
 
         Raises:
             AgentError: it has not passed. One run is enough for that, since nobody is blamed.
@@ -367,7 +372,11 @@ class Gate:
         log: CommandLog | None = None,
         control: ReadControl | None = None,
     ) -> Checked:
-        """Run a job's last check, unless its changes have passed the gate in the way that it asks for."""
+        """Run a job's last check on the workspace's head, and record whether the head has passed.
+
+        No run is needed if the job's changes have already passed the gate, and did so from scratch if `work`
+        asks for that. `control` reads the user's branch, with which a failure is compared.
+        """
         green = head.gate.green
         is_enough = work.has_changes and (head.gate.fresh == green or not work.is_fresh)
         # The gate's record does not show whether the checks of other folders have counted. Only a run does.

@@ -1,8 +1,8 @@
 """Finds out which proposals of a batch weaken tests or the check, just before the batch lands.
 
-The batch is judged as a whole, by the reports of its run and of the head's. Only if existing tests were
-edited, their old versions run on the new code, beside the batch's own run. If the diffs don't show the author
-of a finding, shorter prefixes find it.
+The test report of the whole batch is compared with that of the head. If the batch edits existing tests, their
+old versions also run on the new code, at the same time as the batch's own run. If the diffs don't show which
+proposal has caused a finding, runs on fewer proposals find it by bisection.
 """
 
 import asyncio
@@ -40,7 +40,7 @@ its install, and be wasted on code that fails at once."""
 
 @dataclass(slots=True)
 class Inspection:
-    """The judgement of one batch."""
+    """Examines one batch of proposals for weakened tests, just before the gate lands it."""
 
     snapshots: Snapshots
     checks: RecordedChecks
@@ -56,7 +56,10 @@ class Inspection:
         self._runs = BatchRuns(self.checks, self.stack, self.memory, self.step)
 
     async def run_old_tests_beside(self, verdict: Awaitable[CheckRun], prefix: int) -> None:
-        """Run a prefix's old tests during its own run, and stop them if that fails."""
+        """Await the check run `verdict`, and meanwhile run the head's old tests on the same new code.
+
+        The old tests run only if the first `prefix` proposals edit tests, and are stopped if the check fails.
+        """
         if self.memory.slowest is None:  # their time limit has to come from that run
             await verdict
             return
@@ -82,7 +85,10 @@ class Inspection:
             await asyncio.gather(running, return_exceptions=True)
 
     async def records(self, size: int, basis: Basis) -> list[ProposalRecord]:
-        """Return the records that land the batch with its findings, or else those that return proposals.
+        """Return the records that land the first `size` proposals, each with the tests that it weakens.
+
+        If a proposal must first go back to its agent or its reviewers because of such a finding, only the
+        records that send proposals back are returned, and nothing lands.
 
         Raises:
             Unavailable: no check can run now.

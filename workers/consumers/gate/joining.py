@@ -1,8 +1,9 @@
-"""Merges the parts of a set into one proposal. `schemas.job.scheduling.together` has the rules.
+"""Merges the proposals of a *set*, a group of tasks that must land together, into one joint proposal.
 
-The parts are merged onto the head in the order in which they were proposed. If a part was made on an earlier
-joint change, that change lists its author's earlier parts. So a join needs only the latest part of each
-member, and a member that is left out takes all of its work with it.
+`schemas.job.scheduling.together` has the rules. Each task is a *member*, and each of its proposals a *part*.
+The parts are merged onto the head in the order in which they were proposed. If a part was made on top of an
+earlier joint proposal, that proposal lists the member's earlier parts. So a join needs only the latest part
+of each member, and a member that is left out takes all of its work with it.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -29,7 +30,7 @@ from codeconvoy.workers.runtime.projection.protocol import Records
 
 
 class _Part(NamedTuple):
-    """A held proposal of a member."""
+    """The held proposal of one task in a set of tasks that must land together."""
 
     origin: QueuedRound
     record: ProposalRecord
@@ -37,7 +38,10 @@ class _Part(NamedTuple):
 
 
 async def join_parts(files: FileReader, records: Records, task: Task, work: JoinWork) -> Proposed:
-    """Return a set's joint change on the newest snapshot. It names the members whose parts don't merge."""
+    """Merge the held proposals of tasks that must land together into one proposal on the newest snapshot.
+
+    The result's `misfits` name the tasks whose proposals don't merge.
+    """
     workspaces = files.workspaces
     latest = [await _read_part(records, task.workspace, offset) for offset in work.parts]
     earlier = [part for last in latest for part in await _read_earlier_parts(records, last)]

@@ -75,7 +75,11 @@ class CheckMemory:
     """The value of `moves` when a commit of the user was last checked."""
 
     def move_to(self, stack: Stack, landed: Iterable[Change]) -> None:
-        """Follow the head through the changes that have landed, and forget the passes outside the stack."""
+        """Switch to a new stack, whose head includes the changes that have `landed` since the last call.
+
+        Runs on the trees of the new stack are kept. Of other trees, only the latest that have never passed
+        are.
+        """
         tree = self.trees[0]
         for change in landed:
             # A commit may also bring files that no change lists.
@@ -108,7 +112,10 @@ class CheckMemory:
 
     @property
     def has_pass_beside_stack(self) -> bool:
-        """Whether the changes without a suspect have passed, and so need not wait for another run."""
+        """Whether a tree outside the current stack has passed, such as the stack without its suspect.
+
+        The proposals of that tree need not wait for another run.
+        """
         others = (run for tree, runs in self.runs.items() if tree not in self.trees for run in runs)
         return any(run.has_passed and run.is_verdict for run in others)
 
@@ -130,7 +137,10 @@ class CheckMemory:
             self.warm = seconds
 
     def measure(self, seconds: float, unsplit: Iterable[float] = ()) -> None:
-        """Note the duration of a verdict, and what its commands would take if a later run can't be split."""
+        """Note how many seconds a full run of the check took, for the time limits of later runs.
+
+        `unsplit` has the duration of each command without shards, since a later run may find no idle runner.
+        """
         self.slowest = max(seconds, self.slowest or 0.0, *unsplit)
         self.latest = seconds
 
@@ -139,7 +149,7 @@ class CheckMemory:
         self.warm = max(checked.durations.values(), default=0.0)
 
     def note_landing(self, size: int) -> None:
-        """Let the next stack grow if all of this one lands."""
+        """Note that `size` proposals land. If that is the whole stack, double the limit on its size."""
         self.backlog.unblock()
         if size == len(self.trees) - 1:
             self.has_failed_lately = False
@@ -153,7 +163,10 @@ class CheckMemory:
             self.batch_size = max(MIN_BATCH, min(self.batch_size, FIRST_BATCH) // 2)
 
     def time_limit(self, prefix: int, seconds: float, *, is_slow: bool) -> float:
-        """Return the time limit of a run. Only the head and a slow change get all `seconds`."""
+        """Return the time limit of a check run: `seconds`, or less if the check is usually much faster.
+
+        A run on the head alone, or with a proposal that is known to be slow, always gets all `seconds`.
+        """
         if prefix == 0 or is_slow or self.slowest is None:
             return seconds
         return min(seconds, overdue_after(self.slowest))

@@ -30,7 +30,7 @@ from codeconvoy.workers.waiting.running_time import loop_time
 
 @dataclass(eq=False, slots=True)
 class OpenRun:
-    """A run whose result is not in the gate's memory yet."""
+    """A run of the check that has started, and whose result is not in the gate's `CheckMemory` yet."""
 
     tree: int
     move: StartRun
@@ -51,7 +51,7 @@ class OpenRun:
 
 @dataclass(eq=False, repr=False)
 class OpenRuns:
-    """The open runs of one workspace."""
+    """Starts, stops and collects the runs of one workspace's check, several of which may go on at once."""
 
     checks: RecordedChecks
     snapshots: Snapshots | None
@@ -68,7 +68,10 @@ class OpenRuns:
         return max((loop_time() - run.began for run in self.runs), default=0.0)
 
     def on_stack(self) -> list[StartRun]:
-        """Return the runs on the prefixes of the memory's stack, by their present prefixes."""
+        """Return the ongoing runs that check a prefix of the current stack, each with its prefix now.
+
+        For example, a run that began on proposals A and B has prefix 1 once A has landed.
+        """
         trees = list(enumerate(self.memory.trees))
         return [
             replace(run.move, prefix=prefix)
@@ -83,7 +86,10 @@ class OpenRuns:
         return next((run for run in same_tree if replace(run.move, prefix=move.prefix) == move), None)
 
     def choose_step(self, head: WorkspaceView) -> str:
-        """Return the step id for a further run. Overlapping runs share one, so screens show them all."""
+        """Return the `CheckBegun.step` for a new run: that of the ongoing runs, or else a new id.
+
+        Runs that overlap share this id, so that screens show all of them.
+        """
         if not self.runs:
             self.step = self.checks.make_step_id(head)
         return self.step

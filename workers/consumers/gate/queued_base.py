@@ -1,8 +1,9 @@
-"""The workspace as a stacked rework sees it: one head, and queued proposals as the changes after it.
+"""Lets an agent rework its change on top of proposals that are still in the gate's queue.
 
-On head 7 with two proposals, the agent works on "snapshot 9", and all rules for checkouts and for others'
-work apply as usual. That number holds only inside the round. Its draft and its proposal name snapshot 7 and
-the two proposals. `schemas.workspace.stacked_reworks` decides what is stacked.
+The agent sees these proposals as if they had landed. On head 7 with two proposals, it works on "snapshot 9",
+and all rules for checkouts and for others' work apply as usual. The number 9 holds only inside the agent's
+round. Its draft and its proposal name snapshot 7 and the two proposals. `schemas.workspace.stacked_reworks`
+decides on which proposals an agent builds.
 """
 
 from collections.abc import Collection, Sequence
@@ -23,10 +24,16 @@ from codeconvoy.workers.runtime.projection.protocol import Change, Records, Seen
 
 
 class QueuedBase(Stack):
-    """A stack that stays as it is while the real head moves."""
+    """The files on which an agent works: a snapshot with queued proposals on top, as if they had landed.
+
+    Unlike a plain `Stack`, it does not change when the workspace's real head moves.
+    """
 
     def mark(self, proposed: Proposed) -> Proposed:
-        """Return edits that were made on this stack in the form in which they leave their round."""
+        """Return a proposal that was made on this stack, with snapshot numbers that exist on the log.
+
+        For head 7 with two queued proposals, "snapshot 9" becomes snapshot 7, and `stacked_on` lists the two.
+        """
         head = self.head.changes
         below = (
             QueuedRound(task_id=one.task_id, round=one.round, proposal=one.offset) for one in self.landed
@@ -61,7 +68,10 @@ class QueuedBase(Stack):
 async def find_queued_base(
     workspaces: WorkspaceFiles, records: Records, workspace: str, offsets: Collection[int]
 ) -> QueuedBase | None:
-    """Return the head with those of some proposals that are still queued; None if none is, or fits."""
+    """Return the workspace's head with those proposals at `offsets` on top that are still queued.
+
+    Return None if none of them is queued, or if their edits no longer apply to the head's files.
+    """
     await workspaces.catch_up(workspace)
     view = await workspaces.view(workspace)
     if view is None:
@@ -74,7 +84,11 @@ async def find_queued_base(
 async def find_joint_base(
     workspaces: WorkspaceFiles, records: Records, workspace: str, offset: int
 ) -> QueuedBase | None:
-    """Return the head with a set's joint change, or else the snapshot that it fits. None if it is empty."""
+    """Return the head with the joint proposal at `offset` on top: the work of tasks that land together.
+
+    If its edits no longer apply to the head, it is put on the snapshot on which it was made. Return None if
+    the proposal changes no file.
+    """
     await workspaces.catch_up(workspace)
     _, joint = await read_proposed(records, workspace, offset)
     newest = (await workspaces.entries(workspace, ())).number
@@ -107,7 +121,7 @@ async def read_proposed(records: Records, workspace: str, offset: int) -> tuple[
 async def read_queued_base(
     workspaces: WorkspaceFiles, records: Records, workspace: str, head: int, offsets: Sequence[int]
 ) -> QueuedBase:
-    """Return a snapshot with some proposals on top, whatever has become of them.
+    """Return snapshot `head` with the proposals at `offsets` on top, whether or not they are still queued.
 
     Raises:
         Unavailable: the workspace or a proposal can't be read.
@@ -132,7 +146,7 @@ async def read_queued_base(
 async def find_landed(
     workspaces: WorkspaceFiles, workspace: str, proposed: Proposed
 ) -> dict[QueuedRound, int]:
-    """Return the change numbers of the proposals below a stacked one, as far as they have landed."""
+    """Map each proposal in `proposed.stacked_on` that has landed by now to the number of its change."""
     if not proposed.stacked_on:
         return {}
     changes = await workspaces.changes(workspace, proposed.snapshot)

@@ -1,7 +1,9 @@
-"""The gate's rule for campaigns: a change lands only if the finder shows that it is a fix.
+"""The gate's rule for campaigns: a proposal lands only if the finder shows that it fixes problems.
 
-One run of the finder usually clears a whole stack. If not, the stack is halved until a single change misses
-its quota. That change is sent back only when it is the first, so that no unlanded change has a part in it.
+The finder is the command that lists a campaign's problems, and a proposal's *quota* names those that it is to
+fix. One run of the finder usually clears a whole stack. If not, the stack is halved until a single proposal
+misses its quota. That proposal is sent back only once it is the first of the stack, so that no unlanded
+proposal can have caused the miss.
 """
 
 import asyncio
@@ -42,7 +44,7 @@ from codeconvoy.workers.tasks.redact_results import clean_text
 
 
 class Screened(NamedTuple):
-    """The part of a stack that meets its quotas."""
+    """How many proposals at the bottom of a stack may land, according to their campaign's finder."""
 
     size: int
     returned: ProposalRecord | None = None
@@ -53,7 +55,10 @@ class Screened(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class QuotaRule:
-    """Screens stacks. The proposals of other jobs than campaigns always pass."""
+    """Runs a campaign's finder on a stack, to verify that each proposal fixes its task's problems.
+
+    Proposals that belong to no campaign always pass.
+    """
 
     finders: Finders
     snapshots: Snapshots
@@ -62,7 +67,7 @@ class QuotaRule:
     """Reports the finder's runs of `prepare`."""
 
     async def screen(self, stack: Stack) -> Screened:
-        """Return how many proposals of a stack may land.
+        """Run the campaign's finder, and return how many of a stack's first proposals fix their problems.
 
         Raises:
             Unavailable: no finder can run now.
@@ -228,7 +233,10 @@ def _change_of(item: Stacked) -> ClaimedChange:
 
 
 def written_lines(stack: Stack, position: int, read: Callable[[str], bytes]) -> set[tuple[str, int]]:
-    """Return the lines that a proposal adds or edits, but not those that it moves. `read` reads the head."""
+    """Return (path, line number) for each line that a stacked proposal adds or edits, but does not move.
+
+    `read` returns the content of a blob of the head.
+    """
 
     def lines(entry: Entry | None) -> list[bytes]:
         if entry is None:

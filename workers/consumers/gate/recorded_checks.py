@@ -40,7 +40,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class RecordedChecks:
-    """A checker whose runs every reader of the log can follow."""
+    """Runs checks for the gate, and writes the start, progress and end of each run to `proposals`."""
 
     checker: Checker
     writer: ProposalWriter
@@ -82,7 +82,11 @@ class RecordedChecks:
             await self._try_to_write(head.name, self._ended(begun, run, earlier, clock() - started))
 
     def quote_failure(self, run: CheckRun) -> str:
-        """Fit a run's failure into a record. The fold would keep the end of a longer text."""
+        """Return a run's failure in at most `MAX_REASON_CHARS` characters; empty if the run has passed.
+
+        The text is cut here, since the fold would keep only the end of a longer one, and lose the first
+        error.
+        """
         if run.has_passed:
             return ""
         if run.failures and run.status is CheckOutcome.FAILED:

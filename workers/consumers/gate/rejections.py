@@ -36,7 +36,10 @@ def rejection_of(
     *,
     is_joint: bool = False,
 ) -> CheckFailed:
-    """Return the record for a move. `clean` removes secrets."""
+    """Return the `CheckFailed` record that sends a proposal back, with the failure and advice for its agent.
+
+    `proposal` is its offset, and `clean` removes secrets from a text.
+    """
     run = move.run
     known = run.failed_tests - move.regressions.failed if move.regressions.names else frozenset()
     output = clean(run.explain(known))

@@ -43,7 +43,10 @@ class Schedule:
 
 
 def schedule_runs(evidence: Evidence, move: StartRun, running: Collection[StartRun]) -> Schedule:
-    """Return the schedule for a move, while these runs on the stack's prefixes have not ended."""
+    """Decide which check runs start, go on or stop, now that the search has asked for the run `move`.
+
+    `running` are the runs on the stack's prefixes that have not ended.
+    """
     if evidence.is_head_failing or evidence.first.is_slow:
         return Schedule(move)
     whole = sorted((run for run in running if run.prefix and not run.tests), key=lambda run: run.prefix)
@@ -84,16 +87,20 @@ def _halve_gaps(checked: set[int]) -> Iterator[int]:
 
 
 def is_search(evidence: Evidence, prefix: int) -> bool:
-    """Return whether a failure of a run would only be a first sign. A second run on a tree judges it."""
+    """Return whether the next run on a prefix only looks for a failure, and so may stop at the first one.
+
+    That is so until this prefix has failed once. A run on the head, or while the head fails, is never such a
+    run.
+    """
     has_failed = any(not run.has_passed for run in evidence.runs[prefix])
     return prefix > 0 and not (has_failed or evidence.is_head_failing)
 
 
 def choose_split(evidence: Evidence, move: StartRun) -> Split:
-    """Return the split that a run has to repeat: that of the latest failure, if there is one.
+    """Return into how many shards a run splits each command: as many as in the latest failed run, if any.
 
-    A head that has passed may fail in shards only because a test has got other neighbours. So all further
-    runs on that head are whole.
+    A head that has passed before may fail in shards only because a test now runs beside other tests. So after
+    such a failure, no further run on that head is split.
     """
     failures = [run for runs in evidence.runs for run in runs if not (run.has_passed or run.tests)]
     if not failures:

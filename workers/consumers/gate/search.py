@@ -1,18 +1,48 @@
-"""The gate's policy: its next move, from the runs so far. Pure, and no part of any log.
+"""Decides the gate's next move from the check runs so far: run the check, land, postpone or send back.
 
-1. A prefix that has passed lands. The whole stack is checked first, unless its first proposal may collide.
-2. After a failure, the search narrows down to the first proposal. `recheck` and warm runs only guide it.
-   If `recheck` points to a later proposal, that one is put first, so that its agent need not wait.
-3. The first run that fails with only that proposal on a green head goes to its agent, once for free.
-   After that, it is blamed if it fails, a new run of the head does not, and it fails again alone.
-   If only shards fail, `recheck` or a run without shards has to fail too.
-4. If it is slow, it waits behind the others. If it hangs or can't be installed, its agent gets a free round.
-5. On a red head, a change that breaks no further test of the report lands. Without a report, nothing else
-   lands if the workspace has ever passed. If it has not, changes land one at a time. Goals that were carried
-   or updated keep their pass, but on a red branch of the user, the named commands that pass can judge them.
-6. If the stack may land warm, runs with caches come first, and a prefix that passes one lands. A failure that
-   its agent can't get for free is judged from scratch. So is a head that has landed warm, before any blame.
-7. If such a head fails, the queue goes on to land warm. Its job's last check then has all goals carried.
+The module is pure, and is no part of any fold, so its rules may change without affecting old logs.
+
+Suppose that proposals A, B, C and D are queued on a green head, and that C breaks `test_total`. The gate
+stacks them in that order. *Prefix* n is the head with the first n proposals, so prefix 0 is the head alone.
+After each run, the gate calls `next_move` with all runs so far. With a single runner, the moves are:
+
+    stack      move                         outcome
+    A B C D    StartRun(4)                  fails, so the search bisects
+    A B C D    StartRun(2)                  passes
+    A B C D    LandBatch(2)                 A and B are part of the head now
+    C D        StartRun(1)                  fails with C alone
+    C D        SendBack(run, Doubt.EARLY)   C's agent gets the failure
+    D          StartRun(1)                  passes
+    D          LandBatch(1)
+
+The failure of all four proposals was remembered as that of `C D`, which has the same files. C was sent back
+without proof, since `test_total` might be flaky, so this round is *free*: it does not count against C's task.
+If C comes back and fails again, the search checks the head alone (the *control run*), and then C once more.
+Only if the head passes and C fails again is C *blamed*: it is sent back, and the round counts.
+
+If the job has a `recheck` command, the search bisects by running only `test_total`. It then moves C to the
+bottom of the stack (`PutFirst`), so that C's agent gets the failure without waiting for A and B to land.
+
+The rules in full:
+
+1. A prefix that has passed lands. The whole stack is checked first, unless its first proposal adds files to a
+   folder in which earlier proposals have collided (see `collisions`). That proposal is checked alone.
+2. After a failure, the search narrows the stack down until the suspect is the first proposal. Runs of
+   `recheck`, and *warm* runs, which use caches, help to find the suspect, but can't blame it.
+3. The first failure of a proposal alone on a green head goes to its agent for free. After that, blame takes a
+   failure, a control run without that failure, and another failure of the proposal alone. If only shards have
+   failed, `recheck` or a run without shards has to fail too.
+4. A proposal that makes the check slow waits behind the others. If the check hangs with a proposal, or the
+   project can't be installed with it, its agent gets a free round.
+5. If the head is red and has a test report, a proposal lands if it breaks no further test. Without a report,
+   only a passing prefix lands if the workspace has ever passed. If it never has, proposals land one at a
+   time. A workspace with carried or updated goals counts as having passed. But if the user's commits have
+   made its head red, those named commands of the check that still pass can judge the proposals.
+6. If the stack may land after a warm run (see `warm`), warm runs come first, and a prefix that passes one
+   lands. A failure that can't go to the agent for free is judged by runs from scratch. Before any blame, a
+   head that has passed only with caches is checked from scratch too.
+7. If that head fails from scratch, the queued proposals still land after warm runs. When the job's last check
+   then fails, all goals are carried through the gate again.
 """
 
 from collections.abc import Collection
@@ -41,7 +71,10 @@ MAX_RECHECKED = 50
 
 @dataclass(frozen=True, slots=True)
 class StartRun:
-    """Check a prefix. `schedule` decides what runs beside it."""
+    """The gate's move to run the check on the head with the first `prefix` proposals of the stack.
+
+    `schedule` decides what runs beside it.
+    """
 
     prefix: int
     tests: tuple[str, ...] = ()
@@ -60,19 +93,19 @@ class StartRun:
 
 @dataclass(frozen=True, slots=True)
 class PutFirst:
-    """Stack a suspect directly on the head, to see whether it fails without the proposals before it."""
+    """The gate's move to put a suspected proposal first in the stack, to see whether it fails by itself."""
 
     position: int
 
 
 @dataclass(frozen=True, slots=True)
 class PutBack:
-    """Restore the order of the queue: `recheck` does not show that the suspect fails by itself."""
+    """The gate's move that undoes `PutFirst`, since `recheck` does not show that the suspect fails alone."""
 
 
 @dataclass(frozen=True, slots=True)
 class LandBatch:
-    """Land a prefix."""
+    """The gate's move to land the first `size` proposals of the stack."""
 
     size: int
     basis: Basis = Basis.PASSED
@@ -80,7 +113,7 @@ class LandBatch:
 
 @dataclass(frozen=True, slots=True)
 class Postpone:
-    """Let the other proposals overtake the first one, and try that again later."""
+    """The gate's move to check the stack's first proposal again later, and let the others overtake it."""
 
     doubt: Doubt
     run: CheckRun
@@ -88,7 +121,10 @@ class Postpone:
 
 @dataclass(frozen=True, slots=True)
 class SendBack:
-    """Return the first proposal to its author. With the doubt `HEAD`, end its job instead."""
+    """The gate's move to return the stack's first proposal to its author, with the failed `run`.
+
+    With `Doubt.HEAD`, the head fails without the proposal too, and the proposal's job ends instead.
+    """
 
     run: CheckRun
     doubt: Doubt | None = None

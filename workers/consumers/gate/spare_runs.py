@@ -1,4 +1,4 @@
-"""Starts the runs of a `Schedule` that only may help, as soon as runners are idle."""
+"""Starts the optional check runs of a `Schedule` as soon as runners are idle. They can only save time."""
 
 from dataclasses import dataclass, field
 
@@ -16,7 +16,7 @@ MAX_OPEN_RUNS = 16
 
 @dataclass(eq=False, repr=False)
 class SpareRuns:
-    """The spare runs and fallbacks of one schedule that have not started yet."""
+    """The optional check runs of one `Schedule`, its `spare` and `fallbacks`, that wait for idle runners."""
 
     runs: OpenRuns
     stack: Stack

@@ -31,7 +31,7 @@ from codeconvoy.workers.runtime.projection.protocol import (
 
 
 class Stacked(NamedTuple):
-    """A queued proposal, in a form that fits its place in a stack."""
+    """A queued proposal as part of a stack: its queue entry, and its edits merged with those below it."""
 
     entry: QueueEntry
     record: ProposalRecord
@@ -48,9 +48,10 @@ class Stacked(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Stack(WorkspaceFiles):
-    """Proposals on top of a head. It reads like the projection, so merges work on it unchanged.
+    """A workspace's head with queued proposals merged on top, as if they had landed.
 
-    If the real head moves, reads may mix both heads. That does no harm: the stack can't land any more.
+    It has the interface of the projection, `WorkspaceFiles`, so merges work on it unchanged. If the real head
+    moves, reads may mix both heads. That does no harm: the stack can't land any more.
     """
 
     below: WorkspaceFiles
@@ -105,7 +106,7 @@ class Stack(WorkspaceFiles):
         return await replace(self, blobs=blobs).push(Stacked(entry, record, proposed))
 
     def edited(self, prefix: int) -> Mapping[str, Entry | None]:
-        """Return the files that the first proposals change, as they leave them."""
+        """Map each path that the first `prefix` proposals change to its last version; None if deleted."""
         return {path: after for item in self.items[:prefix] for path, _, after in item.changed}
 
     def batch(self, size: int, basis: Basis) -> list[ProposalRecord]:

@@ -29,10 +29,11 @@ _FREE = (Strategy.THREE_WAY, Strategy.STRUCTURAL)
 async def stack_queue(
     files: FileReader, records: Records, bottom: Stack, limit: int, entries: Sequence[QueueEntry]
 ) -> tuple[Stack, list[ProposalRecord]]:
-    """Fill a stack up to `limit` items. Also return records that dequeue those which conflict with `bottom`.
+    """Merge the queue's `entries` one by one onto the stack `bottom`, until it has `limit` proposals.
 
-    A proposal that conflicts only with a stacked one stays queued: its author can't see the other side yet.
-    So does a rework that is stacked on such a proposal.
+    Return that stack, and a record for each proposal that conflicts with `bottom` itself, which takes that
+    proposal out of the queue. A proposal that conflicts only with another queued one stays queued, since its
+    author can't see the other side yet. So does a proposal that was made on top of such a one.
 
     Raises:
         Unavailable: a proposal or a content can't be read.

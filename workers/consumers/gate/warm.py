@@ -1,10 +1,11 @@
 """Decides whether a batch may land after a run with caches, although verdicts are from scratch. Pure.
 
-Caches can give a false pass, so they never have the last word:
+A run with caches is called *warm*. Caches can give a false pass, so a run from scratch always follows:
 
 1. A batch lands warm only if its job has further goals to come. So the last batch runs from scratch.
-2. Its stamp records that. From then on, `GateState.is_warm_at` holds for each snapshot but the one that has
-   passed from scratch. Only a local branch gets such a snapshot, and `convoy apply` checks it first.
+2. The batch's `Stamp` records that it has landed warm. From then on, `GateState.is_warm_at` holds for each
+   snapshot but the one that has passed from scratch. Only a local branch gets such a snapshot, and `convoy
+   apply` checks it first.
 3. If the head is still warm after a job's work, the job checks it from scratch. If that fails, the goals are
    carried through the gate as in an update, and the result trusts no cache any more.
 4. If the last batch has failed from scratch because of the warm head, it lands warm with that failure in its
@@ -26,7 +27,11 @@ from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
 
 def may_land_warm(stack: Stack, job: JobState | None) -> bool:
-    """Return whether a run with caches may land a stack. `job` is that of its first proposal."""
+    """Return whether a stack may land after a check run with caches, although a run from scratch is wanted.
+
+    `job` is the job of the stack's first proposal. The main conditions are that more proposals are to come,
+    whose run from scratch will cover these too, and that no input of `prepare` is edited.
+    """
     head = stack.head
     settings = head.base.gate
     is_pushed_at_once = head.base.identity is None  # the repository is at a URL
@@ -45,7 +50,12 @@ def may_land_warm(stack: Stack, job: JobState | None) -> bool:
 
 
 def find_warm_pass(stack: Stack, job: JobState | None, memory: CheckMemory) -> int:
-    """Return the longest prefix that may land by a warm run which began before the last goal came; or 0."""
+    """Return how many proposals may land by an earlier pass with caches, although the whole stack may not.
+
+    Suppose that the check runs with caches on A, and the job's last goal B arrives meanwhile. A and B
+    together need a run from scratch, but A may land by its pass, so this returns 1. It returns 0 if there is
+    no such pass.
+    """
     if may_land_warm(stack, job):
         return 0
     for prefix in reversed(range(1, len(stack.items))):
@@ -56,16 +66,17 @@ def find_warm_pass(stack: Stack, job: JobState | None, memory: CheckMemory) -> i
 
 
 def is_head_warm(head: WorkspaceView) -> bool:
-    """Return whether the head's last change has passed, in its batch or since, but only with caches."""
+    """Return whether the workspace's head has passed the check with caches, but not yet from scratch."""
     gate = head.gate
     is_half_landed = gate.next_in_batch is not None and gate.next_in_batch.head == head.changes
     return gate.is_warm_at(head.changes) and (gate.green == head.changes or is_half_landed)
 
 
 def find_false_pass(head: WorkspaceView, job: JobState | None) -> Checked | None:
-    """Return the result of a last check if the gate has seen the warm head fail from scratch.
+    """Return a failed last check for a job, if the head has passed with caches and then failed from scratch.
 
-    That failure needs no proof if the job goes on to carry its goals, since the gate then checks them again.
+    The gate's record of that failure replaces another run only if the job goes on to carry its goals, since
+    the gate then checks them again. Otherwise return None.
     """
     gate = head.gate
     goes_on = job is not None and _can_repair(job) and job.ends_as is None and not job.is_closed
@@ -84,7 +95,10 @@ def find_false_pass(head: WorkspaceView, job: JobState | None) -> Checked | None
 
 
 def is_head_new(head: WorkspaceView) -> bool:
-    """Return whether goals are carried onto the head after a false pass, and it has no verdict yet."""
+    """Return whether the head is still unchecked in a workspace that no longer trusts caches.
+
+    Goals are carried into such a workspace after they have passed with caches, and failed from scratch.
+    """
     return head.gate.distrusts_caches and head.gate.green is None and head.gate.red is None
 
 

@@ -24,7 +24,7 @@ State = JobState | GroupRecord
 
 
 def dump_index(before: JobState | None, after: JobState) -> dict[str, bytes | None]:
-    """Return the entries of all indexes that differ between two states of a job."""
+    """Return the Redis index entries, of jobs, groups and pull requests, that a job's new state changes."""
     entries = job_index.dump(before, after)
     for list_entries in (group_index.list_entries, pull_index.list_entries):
         entries |= job_index.diff_fields(list_entries(before) if before else {}, list_entries(after))

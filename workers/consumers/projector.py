@@ -1,7 +1,7 @@
-"""The projectors of workspaces and results. Read `proposals` and `results`.
+"""The projectors that copy the state of workspaces, and an index of stored results, from Kafka to Redis.
 
-Two fold engines without outputs. Contents are not copied: they are read from the log, and kept in Redis
-for a while (see `contents`).
+`WorkspaceProjector` folds the topic `proposals`, and `ResultIndex` folds `results`. Neither writes to Kafka.
+File contents are not copied: they are read from the log, and cached in Redis for a while (see `contents`).
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -48,7 +48,7 @@ _pack = msgspec.msgpack.encode
 
 
 class ProjectedWorkspace(msgspec.Struct, frozen=True, kw_only=True):
-    """A workspace, and what has landed since it was written last."""
+    """A workspace's state in the projector, with the changes that have landed since it was last stored."""
 
     workspace: Workspace
     landed: tuple[Change, ...] = ()
@@ -180,7 +180,7 @@ def change_of(record: ProposalRecord, verdict: Verdict, offset: int) -> Change |
 
 
 class ResultIndex(Silent[Stored]):
-    """The index of each task's offsets on `results`."""
+    """The projector that stores in Redis at which offsets of `results` each task's results and draft are."""
 
     name = RESULTS
 
@@ -244,7 +244,10 @@ def _with_draft(state: Stored, draft: StoredResult, offset: int) -> Stored:
 
 
 def changed_fields(states: Mapping[str, tuple[ProjectedWorkspace | None, ProjectedWorkspace]]) -> list[str]:
-    """Return the fields that tasks wait for and that have changed: files, and rounds of tasks."""
+    """Return the names of the Redis fields, of files and of tasks' rounds, that differ between two states.
+
+    `states` has the old and the new state of each workspace. Tasks wait for changes of these fields.
+    """
     fields: list[str] = []
     for name, (before, after) in states.items():
         fields += (file_field(name, file.path) for change in after.landed for file in change.files)
@@ -255,7 +258,7 @@ def changed_fields(states: Mapping[str, tuple[ProjectedWorkspace | None, Project
 
 
 class ChangePublisher(Observer[ProjectedWorkspace]):
-    """Publishes what has changed, once it can be read: the `Observer` of the projection of workspaces."""
+    """Announces which files and rounds have changed, once the projector has stored them in Redis."""
 
     def __init__(self, publish: Callable[[Sequence[str]], Awaitable[None]]) -> None:
         """`publish` is given the names of fields."""

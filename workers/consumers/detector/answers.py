@@ -1,4 +1,8 @@
-"""Derives from a record of `proposals` the fact for its job: an outcome, or a merge task."""
+"""Derives from a record of the topic `proposals` the fact that the detector writes to the topic `jobs`.
+
+The fact reports that a round has ended, a proposal is queued for the gate, or a merge has begun. The module
+also builds the task for such a merge.
+"""
 
 from collections.abc import Iterator
 
@@ -32,9 +36,10 @@ TOO_LARGE = "its result is too large for the job's log. Name fewer files or task
 
 
 def fact_of(record: ProposalRecord, verdict: Verdict, offset: int) -> JobFact | None:
-    """Return the fact to report to a record's job; None if there is no such fact, or no job.
+    """Return the fact that reports to a job what the workspace's fold has decided about one of its records.
 
-    A repeated record is answered again, under the same id.
+    Return None if there is nothing to report, or the record belongs to no job. A repeated record gets its
+    fact again, under the same id.
     """
     payload = record.payload
     answer = verdict.answer
@@ -85,7 +90,10 @@ def fact_of(record: ProposalRecord, verdict: Verdict, offset: int) -> JobFact | 
 
 
 def answer_claims(record: ProposalRecord, verdict: Verdict, change: int, offset: int) -> Iterator[JobFact]:
-    """Yield a fact for each claim that a record has decided. `change` is the workspace's latest."""
+    """Yield a `ClaimAnswered` fact for each claim on files that the fold has decided with this record.
+
+    `change` is the number of the workspace's latest change.
+    """
     for claim in verdict.claims:
         answered = ClaimAnswered(
             task_id=claim.task_id,
@@ -100,7 +108,7 @@ def answer_claims(record: ProposalRecord, verdict: Verdict, change: int, offset:
 
 
 def shortened(fact: JobFact) -> JobFact:
-    """Return only the answer, for a fact that is too large for a record."""
+    """Return a fact without its bulky parts, such as the task's result, so that it fits into a record."""
     match fact.payload:
         case RoundAnswered(task_id=task_id, round=round_, answer=answer, result=result, proposal=proposal):
             reason = answer.reason or (TOO_LARGE if result is not None else "")

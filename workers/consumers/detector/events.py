@@ -30,7 +30,10 @@ type _Make = Callable[..., Event]
 
 
 def events_of(record: ProposalRecord, verdict: Verdict, before: Workspace, offset: int) -> Iterator[Event]:
-    """Yield the events of a record that was folded into `before`, file by file. A duplicate has none."""
+    """Yield the events, file by file, that a record of `proposals` causes on the topic `events`.
+
+    `before` is the workspace's state before the record was folded. A repeated record causes no event.
+    """
     answer = verdict.answer
     conflict = verdict.conflict
     if verdict.is_repeat:

@@ -9,7 +9,10 @@ from codeconvoy.workers.runtime.engine.fold_consumer import Changes, Observer
 
 
 class GateMetrics(Observer[Workspace]):
-    """Counts for the workspaces of this process's partitions, so a sum over all processes is right."""
+    """Prometheus counters of the gates' check runs, reused passes, flaky runs and red heads.
+
+    A process counts only the workspaces of its own partitions, so the sum over all processes is right.
+    """
 
     def __init__(self, registry: CollectorRegistry) -> None:
         self._runs = Counter("convoy_gate_runs", "Runs of checks by gates", registry=registry)

@@ -12,7 +12,11 @@ _WORD = re.compile(r"[^\W\d]\w*")
 
 
 def added_tests(base: pygit2.Tree, names: Iterable[str], changes: Sequence[Change]) -> set[str]:
-    """Return the tests that the base lacks. A name that does not begin with its file counts as the base's."""
+    """Return those of the test `names` that a pull request has added itself, and that its `base` lacks.
+
+    A name that does not begin with its file, as `test_cart.py::test_total` does, counts as a test of the
+    base.
+    """
     edits = Counter(file.path for change in changes for file in change.files)
     added = set()
     for name in names:

@@ -1,11 +1,13 @@
 """Chooses the workspace of a job that names none: its owner's last one for its ref, or a new one.
 
 The workspaces of a ref are numbered without gaps: NAME, NAME-2, NAME-3. Workers that choose at the same time
-therefore open the same next one, and the log decides whose base it gets. The kept changes of the last one
-are then carried into it. If the last of these is somebody else's, an owner gets NAME-OWNER, NAME-OWNER-2.
+therefore open the same next workspace, and the first record on the log decides its base. The changes of the
+previous workspace that the user still wants are then carried into the new one. If the last workspace of the
+series belongs to somebody else, the job's owner gets NAME-OWNER, NAME-OWNER-2.
 
-Three kinds of work share these numbers, but never a workspace: that for pull requests, that which stays off
-the forge, and that of a deleted branch with the same name. "The last one" is the last of the job's kind.
+Three kinds of work share these numbers, but never a workspace: work for pull requests, work that is not
+pushed to a forge, and work on a deleted branch whose name a new branch has now. A job continues only the last
+workspace of its own kind.
 """
 
 import asyncio
@@ -77,7 +79,7 @@ _TRIES = 20
 
 
 class _Candidates(NamedTuple):
-    """The workspaces of a ref, as one job sees them."""
+    """The workspaces of a ref that one job may continue, and the name that a new workspace would get."""
 
     own: list[WorkspaceView]
     """Those that the job may continue, the oldest first."""
@@ -117,7 +119,11 @@ async def enter_last_or_next(
     asked: Base,
     remote: PullRequestRemote | None,
 ) -> Entered:
-    """Choose among the workspaces of a ref. A running job stays where it is if its own is not among them."""
+    """Enter the ref's last workspace if the job can continue it, or else open and enter the next one.
+
+    A job that is already running stays in its own workspace, unless the ref's last workspace is that one or
+    inherits its changes.
+    """
     ref = f"commit {asked.commit[:12]}" if asked.ref == asked.commit else asked.ref
     for _ in range(_TRIES):
         known, name, owner, why_not_last = await _find_candidates(access, task, work, source, asked)

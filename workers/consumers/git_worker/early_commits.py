@@ -1,4 +1,4 @@
-"""Takes a new commit of the user's branch in while agents work, if it merges and passes the check.
+"""Merges a new commit of the user's branch into a workspace while agents work, if it passes the check.
 
     1. The commit is proposed with `hold`, so it is merged like any other, but does not land.
     2. With a gate, the check runs on that merge. If no work has landed yet, queued changes share that run.
@@ -61,7 +61,10 @@ class MergedCommit:
 
 @dataclass(frozen=True, slots=True)
 class EarlyCommits:
-    """Does `FollowWork`: for the runner if the workspace has a gate, or else for the git worker."""
+    """Merges a commit that the user has made while agents work into their workspace (`FollowWork`).
+
+    A runner does this task if the workspace has a gate. Otherwise the git worker does.
+    """
 
     access: WorkspaceAccess
     records: Records
@@ -69,7 +72,10 @@ class EarlyCommits:
     async def take_in(
         self, task: Task, commit: str, land: Callable[[MergedCommit], Awaitable[object]]
     ) -> None:
-        """Merge a commit, and pass it to `land`, which may check it first."""
+        """Merge a user's new commit with the workspace's head, and pass the result to `land`.
+
+        `land` may run the check first. After any failure, the commit is left for the job's end.
+        """
         access = self.access
         await access.workspaces.catch_up(task.workspace)
         if not await is_awaited(access.workspaces, task):

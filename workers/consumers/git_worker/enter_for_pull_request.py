@@ -39,7 +39,9 @@ _STEM_CHARS = 80
 async def open_target(
     access: WorkspaceAccess, task: Task, work: ImportWork, environment: Mapping[str, str]
 ) -> tuple[Source, str]:
-    """Open the repository of a group's job, and name its ref. `HEAD` stands for the remote's base branch.
+    """Open the repository of one job of a group, and return it with the name of the ref to start from.
+
+    For the ref `HEAD`, that is the pull request's base branch on the remote.
 
     Raises:
         BadInput: there is no such repository, or its server has no default branch.
@@ -74,7 +76,10 @@ async def open_target(
 async def enter_for_pull_request(
     remote: PullRequestRemote, task: Task, work: ImportWork, asked: Base
 ) -> Entered:
-    """Enter the job's workspace, with what was merged into the base and pushed to the pull request.
+    """Choose and prepare the workspace of a job that is to open or update a pull request.
+
+    The workspace takes in the new commits of the remote's base branch, and those that people have pushed to
+    the pull request.
 
     Raises:
         BadInput: a right is missing, the branch may not be pushed, or the named workspace's pull request has

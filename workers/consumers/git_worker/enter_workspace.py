@@ -1,7 +1,7 @@
-"""Opens a job's workspace if it is new, checks that the job fits it, and brings it up to the job's ref.
+"""Opens a job's workspace if it is new, checks that the job fits it, and merges the job's ref into it.
 
-If the work does not fit the ref, and the branch may only grow, the workspace is reset to the ref, and its
-work is carried: see `workers.result.resets`.
+If the workspace's changes conflict with the ref, and its result branch must not be rewritten, the workspace
+is reset to the ref, and its changes are carried onto that: see `workers.result.resets`.
 """
 
 import asyncio
@@ -69,10 +69,11 @@ async def enter_workspace(
     is_replaceable: bool = False,
     merged: Source | None = None,
 ) -> Entered:
-    """Make the task's workspace ready for its job. If it is new, it gets the base `asked`.
+    """Open the task's workspace if it is new, and merge the new commits of the job's ref into it.
 
-    If the ref conflicts with a workspace that `is_replaceable`, the caller carries the work to a new one.
-    `merged` is the commit to take in, if that is not the one of `source`.
+    A new workspace gets the base `asked`. With `is_replaceable`, a conflict with the ref never resets the
+    workspace, since the caller carries the work to a new one. `merged` is the commit to merge, if that is not
+    the commit of `source`.
 
     Raises:
         BadInput: the job doesn't fit the workspace, or its ref can't be merged into it.
@@ -210,7 +211,11 @@ async def _needs_reset(
 
 
 async def take_out_removed_work(access: WorkspaceAccess, task: Task, source: Source) -> None:
-    """Reset a workspace if its ref has picked a goal and then removed it, which no merge takes in."""
+    """Reset a workspace to the user's branch if the user has copied a goal there, and then removed it.
+
+    After a cherry-pick and a revert, for example, a plain merge of that branch would leave the goal's code in
+    the workspace.
+    """
     view, tip = await read_branch(access, task.workspace, source)
     ledger = await record_ledger(access, view, source, tip)
     if not (ledger.seen.has_copies and ledger.applied_paths):
@@ -234,7 +239,10 @@ def _check_merged(view: WorkspaceView, source: Source, ref: str, conflict: str) 
 
 
 async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source: Source) -> WorkspaceView:
-    """Write the tree that the workspace begins with. If another job is first, its workspace counts."""
+    """Open a workspace: write the file list of its base commit to the log, and wait until it can be read.
+
+    If another job has opened a workspace of this name first, that workspace is returned.
+    """
     access.allowed.check_branch(base.branch)
     await asyncio.to_thread(_check_new_branch, source, name, base)
     files = await asyncio.to_thread(files_of, source.repo, base.commit)
@@ -256,7 +264,7 @@ async def open_workspace(access: WorkspaceAccess, name: str, base: Base, source:
 
 
 def check_job(view: WorkspaceView, work: ImportWork, source: Source) -> None:
-    """Refuse a job that asks for something else than its workspace has.
+    """Refuse a job whose repository, branch, check or ref does not fit the workspace that it is to use.
 
     Raises:
         BadInput: names what differs.

@@ -60,7 +60,10 @@ MAX_HOPS = 40
 
 
 def linked_globs(protect: Sequence[str], links: Mapping[str, str]) -> tuple[str, ...]:
-    """Return further globs that protect the symlinks on the way to protected paths, and their targets.
+    """Extend a job's `protect` globs, so that symlinks give an agent no way around them.
+
+    Return globs for the targets of protected links, and for the links on the way to protected paths. If
+    `docs/**` is protected and `docs` links to `site`, the result covers `docs` itself and `site/**`.
 
     `links` maps each symbolic link of the repository to its target.
     """
@@ -89,10 +92,10 @@ def linked_globs(protect: Sequence[str], links: Mapping[str, str]) -> tuple[str,
 async def import_files(
     access: WorkspaceAccess, task: Task, work: ImportWork, environment: Mapping[str, str] | None = None
 ) -> Proposed:
-    """Make the job's workspace ready, and carry the job's files to the log.
+    """Do a job's first task: choose and update its workspace, and write the job's files to `proposals`.
 
-    The round is answered in the task's workspace, also if another one is chosen: a void would go there, too,
-    and a round has one answer.
+    The returned proposal goes to the workspace that the task names, even if another workspace is chosen. A
+    round has one answer, and a timeout would be recorded in the task's workspace, too.
 
     Raises:
         BadInput: the job doesn't fit its workspace, could not be published, or asks for files that can't be

@@ -1,4 +1,4 @@
-"""Lets a job that starts from uncommitted changes follow the branch below them."""
+"""Lets a job that began with `--include-uncommitted` follow the branch on which those changes were made."""
 
 import asyncio
 
@@ -11,9 +11,10 @@ from codeconvoy.workers.result.included_work import branch_below, next_base
 
 
 def branch_to_follow(source: Source, work: ImportWork) -> str:
-    """Return the branch below the commit that a job names; empty if the job stays with its ref.
+    """Return the user's branch if a job's ref is the commit made by `--include-uncommitted`; else empty.
 
-    Following may take a new workspace, which a job with a named one, or with a pull request, can't get.
+    The job then follows that branch instead of its ref. That may take a new workspace, so the result is also
+    empty for a job that names its workspace or its branch, or has a pull request.
     """
     may_move = work.follows_ref and work.chooses_workspace and not (work.branch or work.pull_request)
     is_first = not (work.is_again or work.earlier_workspace)

@@ -1,6 +1,8 @@
-"""Lets new files follow renamed folders when a workspace takes in a commit of people.
+"""Moves new files along with a renamed folder when a person's commit is merged into a workspace.
 
-The fold can't notice these: the two sides have parted at a commit, which need not be any snapshot.
+If the commit renames `lib/` to `src/`, a file that an agent has added to `lib/` moves to `src/`, and the
+other way round. The workspace's fold can't notice this, since the two sides have parted at a commit, which
+need not be any snapshot.
 """
 
 import asyncio
@@ -22,7 +24,7 @@ from codeconvoy.workers.snapshots.folder_sizes import read_folder_sizes, touched
 
 
 class FollowedCommit(NamedTuple):
-    """The changes of a commit, after the new files of both sides have followed their folders."""
+    """The edits that merge a person's commit into a workspace, with new files moved into renamed folders."""
 
     differences: Differences
     """The commit's own changes."""
@@ -34,7 +36,11 @@ class FollowedCommit(NamedTuple):
 async def follow_folders(
     workspaces: Workspaces, repo: pygit2.Repository, lineage: Lineage, tip: str, differences: Differences
 ) -> FollowedCommit:
-    """Compare the commit `tip` with the changes of a lineage. The fold compares it with later ones."""
+    """Move the new files of the commit `tip`, or of a workspace, into folders that the other side renamed.
+
+    `differences` are the commit's changes, and `lineage` has the workspace's. The fold compares the commit
+    with any changes that land later.
+    """
     name = lineage.workspace
     committed = (Changed(path, *sides) for path, sides in differences.items())
     theirs = await asyncio.to_thread(SideChanges, committed, partial(has_folder, repo[tip].peel(pygit2.Tree)))

@@ -24,7 +24,10 @@ async def why_not_joined(view: WorkspaceView, remote: PullRequestRemote) -> str:
 async def check_meant_for_forge(
     access: WorkspaceAccess, task: Task, work: ImportWork, view: WorkspaceView
 ) -> None:
-    """Refuse new goals without a pull request in a workspace that has one: its next fix would push them."""
+    """Refuse a new job without `--pr` in a workspace that has a pull request.
+
+    The pull request's next fix would push the job's work too.
+    """
     if work.pull_request is not None or work.is_again or not view.is_for_forge:
         return
     spec = await read_own_spec(access, task)

@@ -1,4 +1,4 @@
-"""Gives a pull request its labels and reviewers. Each takes a request, so a refused one costs no other."""
+"""Sets the labels and reviewers of a pull request, one request each, so that a refusal affects only one."""
 
 from collections.abc import AsyncIterator
 
@@ -16,7 +16,10 @@ def with_note(link: PullRequestLink, note: str) -> PullRequestLink:
 async def apply_names(
     forge: Forge, pull: PullRequest, link: PullRequestLink
 ) -> AsyncIterator[PullRequestLink]:
-    """Apply the difference between a link's settings and its record. Yield the link after each step.
+    """Add and remove labels and reviewers until a pull request has those that `link.settings` ask for.
+
+    `link` also records which ones codeconvoy has set before, and only those are ever removed. Yield the
+    updated link after each request. A refusal by the forge becomes a note in the link.
 
     Raises:
         Unavailable: the forge does not answer.

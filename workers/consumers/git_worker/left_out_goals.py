@@ -26,7 +26,11 @@ _MAX_SENTENCES = 20
 async def describe_left_out(
     access: WorkspaceAccess, task: Task, source: Source, view: WorkspaceView, before: WorkspaceView | None
 ) -> tuple[str, ...]:
-    """Return sentences for a job that has entered `view`. `before` is its task's workspace before that."""
+    """Return notes for the user on earlier goals that are missing from the workspace `view` of a new job.
+
+    These are goals that count as applied because a commit of the user has similar content, and pending goals
+    of a branch that was deleted. `before` is the workspace that the task names, as it was before the import.
+    """
     known = before.applied.presumed if before and before.name == view.name else ()
     sentences = await _describe_presumed(access, task, view, known)
     is_new_successor = view.base.follows and not view.changes

@@ -25,7 +25,10 @@ logger = logging.getLogger(__name__)
 async def list_tree(
     workspaces: Workspaces, name: str, base: Base, files: Files, now: int
 ) -> Sequence[WorkspaceOpened]:
-    """Return the records that open a workspace."""
+    """Return the `WorkspaceOpened` records that list the files of a new workspace's base commit.
+
+    If a recent workspace of the repository has listed a similar tree, one record has only the differences.
+    """
     opened = WorkspaceOpened(
         repository=base.repository,
         ref=base.ref,

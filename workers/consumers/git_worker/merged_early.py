@@ -26,9 +26,9 @@ from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 
 
 async def has_missed_merge(remote: PullRequestRemote, view: WorkspaceView) -> bool:
-    """Return whether a workspace's pull request was merged without some of its work.
+    """Return whether a workspace's pull request was merged without some of the workspace's changes.
 
-    The merged changes are recorded, since git may not recognise them in a squash.
+    The changes that it did include are recorded as applied, since git may not recognise them in a squash.
     """
     access = remote.access
     source = remote.base_source
@@ -54,9 +54,12 @@ async def has_missed_merge(remote: PullRequestRemote, view: WorkspaceView) -> bo
 async def has_changed_meanwhile(
     access: WorkspaceAccess, task: Task, work: ImportWork, environment: Mapping[str, str]
 ) -> bool:
-    """Return whether a running job's work has to be carried. If that is unknown, publishing says why.
+    """Return whether a job must carry its goals again, because its pull request changed while the job ran.
 
-    It may have missed the merge. After a reset, a person may have pushed, or a part was not listed.
+    That is so if the pull request was merged without some of the work. During an unpublished reset, it is
+    also so if a person has pushed to the branch, or if the job's list of changes to carry was cut short.
+    Return False if the remote refuses or can't be read, except in an outage: publishing then reports that
+    error.
     """
     assert work.pull_request is not None, "the job has a pull request"
     await access.workspaces.catch_up(task.workspace)
@@ -80,7 +83,7 @@ async def has_changed_meanwhile(
 
 
 async def missed_changes(access: WorkspaceAccess, view: WorkspaceView) -> list[Change]:
-    """Return the agents' changes that a workspace has inherited from earlier pull requests."""
+    """Return the agents' changes that the pull requests of this workspace's predecessors did not merge."""
     return [
         change
         for earlier in await predecessors(access, view)

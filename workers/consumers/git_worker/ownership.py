@@ -1,8 +1,8 @@
 """Decides whose pending work a job may build on if it names no workspace.
 
-A workspace belongs to the owner of the job that has opened it. Jobs without an owner share theirs, but may
-be strangers to each other, so they avoid work that has failed. Workspaces from before jobs had owners go to
-the first user of a client who continues them.
+A workspace belongs to the owner of the job that has opened it. Jobs without an owner share their workspaces,
+but may come from unrelated people (*strangers*), so they don't build on work that has failed its check. A
+workspace from before jobs had owners is *adopted* by the first user of a client who continues it.
 """
 
 from collections.abc import Sequence
@@ -28,7 +28,11 @@ _RECENT_JOBS = 10
 
 
 def owner_of(view: WorkspaceView, known: Sequence[WorkspaceView]) -> str | None:
-    """Return the owner of one of a ref's workspaces; None if it is still to be adopted."""
+    """Return the owner of the workspace `view`, one of the `known` workspaces of a ref.
+
+    A workspace from before jobs had owners belongs to the user who has adopted one of the ref's workspaces.
+    Return None if nobody has.
+    """
     if view.base.owner is not None:
         return view.base.owner
     return next((other.base.adopted_by for other in known if other.base.adopted_by), None)
@@ -49,7 +53,11 @@ def with_successors(name: str, known: Sequence[WorkspaceView]) -> list[Workspace
 
 
 async def why_red(access: WorkspaceAccess, name: str, asked: Base, named_branch: str = "") -> str:
-    """Return why a stranger's job must not build on a workspace; empty if it may."""
+    """Return why a job without an owner must not build on the workspace `name`; empty if it may.
+
+    The workspace may have work that has failed its check or was never checked, or a check that the job can't
+    run.
+    """
     view = await access.view(name)
     branch = view.base.branch
     # A new workspace could not have the branch that the job names.
@@ -78,10 +86,11 @@ async def why_red(access: WorkspaceAccess, name: str, asked: Base, named_branch:
 async def add_shared_check(
     access: WorkspaceAccess, view: WorkspaceView, task: Task, work: ImportWork, result: Imported
 ) -> Imported:
-    """Give a job without a check that of its result, since strangers may land work beside it at any time.
+    """Make a job without an owner or a check run the check of the workspace that it shares with other jobs.
 
-    A gate holds every job to the workspace's check by itself. With another preparation the check may fail
-    on good work, so such a job does not take it on as its own, and only runs it before it publishes.
+    The check is added to the import's `result`. That is not needed if the workspace has a gate, which checks
+    every job. If the job has another `prepare` or directory, the check may fail on good work, so the job does
+    not take it on as its own, and only runs it before it publishes.
     """
     base = view.base
     is_shared = work.chooses_workspace and not (task.owner or base.owner or base.adopted_by)
@@ -111,7 +120,10 @@ def _has_passed_check(job: JobState) -> bool:
 
 
 def with_shared_check(base: Base, earlier: Base) -> Base:
-    """Return the base of a workspace into which work is carried. The work of strangers keeps its check."""
+    """Give a new workspace without an owner or a check the check of the `earlier` one that it replaces.
+
+    The carried work may be that of other people's jobs, and stays under their check.
+    """
     if base.owner == "" and earlier.check and not (base.check or why_unfit(earlier, base)):
         return replace(base, check=earlier.check, gate=base.gate or earlier.gate)
     return base

@@ -48,9 +48,10 @@ logger = logging.getLogger(__name__)
 
 
 def last_publishable(view: WorkspaceView, lineage: Lineage, number: int, pushed: str | None) -> int | None:
-    """Return the change up to which the branch is written; None if it must stay as it is.
+    """Return the number of the last change to write to the result branch; None to leave the branch alone.
 
-    `number` is the last change on the branch. `pushed` is its tip, if a person has put it there.
+    That is the workspace's last change or, with a gate, the last one that may be published. `number` is the
+    last change that the branch already has. `pushed` is the branch's tip, if a person has put it there.
     """
     last = view.publishable
     if last is None or last == view.changes:
@@ -63,7 +64,11 @@ def last_publishable(view: WorkspaceView, lineage: Lineage, number: int, pushed:
 
 
 def awaits_check(view: WorkspaceView, lineage: Lineage, published: int, wanted: int) -> bool:
-    """Return whether only an unchecked head keeps a wanted change or a person's commit off the branch."""
+    """Return whether publishing is held up only because the workspace's head has not been checked yet.
+
+    The branch has the changes up to `published`. It is held up if it lacks the change `wanted`, a change that
+    has passed the gate, or a person's commit.
+    """
     if view.gate.green is None or view.changes in (view.gate.green, view.gate.red):
         return False
     is_held = published < max(wanted, view.gate.green)
@@ -305,7 +310,10 @@ class _BranchWriter:
     async def advance(
         self, branch: str, tip: str | None, start: str, changes: Sequence[Change], ref: str | None = None
     ) -> str | None:
-        """Write changes on top of `start`, and move a branch there. None if it is no longer at `tip`."""
+        """Commit `changes` on top of `start`, move the branch there, and return its new tip.
+
+        Return None if somebody else has moved the branch away from `tip` meanwhile.
+        """
         access = self.access
         source = self.source
         view = self.view

@@ -1,6 +1,7 @@
 """Publishes a workspace, pushes its branch, and opens or updates its pull request.
 
-The branch is written whatever the servers do. Each step first reads what is there, so it can be repeated.
+The local branch is written even if the push or the forge fails. Each step first reads what is there, so it
+can be repeated.
 """
 
 import asyncio
@@ -96,7 +97,11 @@ async def publish_pull_request(
     *,
     may_wait: bool = False,
 ) -> Proposed:
-    """Do what `publish_changes` does, and update the pull request. Its link names what has failed there."""
+    """Write a workspace's changes to its result branch, push that, and open or update its pull request.
+
+    A failure of the push or of the forge is returned in the result's `pull_request.problem`. With `may_wait`,
+    an outage is raised instead, so that the task is retried.
+    """
     wanted = work.pull_request
     assert wanted is not None, "the job has a pull request"
     await access.workspaces.catch_up(task.workspace)
@@ -153,7 +158,7 @@ def _suspect_credentials(error: Exception) -> None:
 
 
 class _Update:
-    """One update of a pull request. `link` records the steps that are done."""
+    """Pushes a published branch, and opens or edits its pull request. `link` records each finished step."""
 
     def __init__(
         self,

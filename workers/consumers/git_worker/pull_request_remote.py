@@ -31,9 +31,10 @@ def link_of(view: WorkspaceView) -> PullRequestLink:
 
 @dataclass(frozen=True, slots=True)
 class GroupStart:
-    """The server's branch that a group's job builds on: the one that its ref names, or else the base.
+    """The branch on the remote, and its tip, on which one job of a group builds.
 
-    A group publishes only its own work, so the commits of a clone never count.
+    It is the branch that the job's ref names if the remote has that, and otherwise the pull request's base. A
+    group publishes only its own work, so commits that exist only in a clone never count.
     """
 
     branch: str
@@ -42,7 +43,10 @@ class GroupStart:
 
 @dataclass(frozen=True)
 class PullRequestRemote(PullRequestServers):
-    """The remotes of one task, with their branches as they were when it began."""
+    """Fetches and pushes the branch of a job's pull request, and finds the pull request on the forge.
+
+    An instance serves one task, and has the tips of the remotes' branches as they were when that task began.
+    """
 
     access: WorkspaceAccess
     branches: Mapping[str, str]
@@ -55,7 +59,7 @@ class PullRequestRemote(PullRequestServers):
 
     @property
     def base_source(self) -> Source:
-        """The source at the tip of the remote's base branch."""
+        """The job's repository (`source`), with the tip of the remote's base branch as its commit."""
         return replace(self.source, commit=self.base_tip)
 
     @property
@@ -64,9 +68,10 @@ class PullRequestRemote(PullRequestServers):
 
     @cached_property
     def pushed_start(self) -> str:
-        """The commit of `source`, without the user's unpushed commits.
+        """The newest commit of the job's ref that the remote has, so that unpushed commits are left out.
 
-        Uncommitted changes stay, since `check_branch` refuses them unless the user has allowed them.
+        A commit made by `--include-uncommitted` is returned as it is, since `check_branch` refuses it unless
+        the user has allowed it.
         """
         repo = self.source.repo
         commit = self.source.commit
@@ -76,7 +81,11 @@ class PullRequestRemote(PullRequestServers):
 
     @property
     def newest_source(self) -> Source:
-        """The source at a group's start, or at `pushed_start`, or at the base's tip if that contains it."""
+        """The job's repository, at the commit on which new work for the pull request should build.
+
+        For a job of a group, that is `group_start`. Otherwise it is `pushed_start`, or the tip of the
+        remote's base branch if the user's clone is behind that.
+        """
         if self.group_start:
             return replace(self.source, commit=self.group_start.tip)
         if self.is_local and contains(self.source.repo, self.base_tip, self.pushed_start):
@@ -84,7 +93,11 @@ class PullRequestRemote(PullRequestServers):
         return replace(self.source, commit=self.pushed_start)
 
     def source_to_merge(self, view: WorkspaceView, *, is_update: bool) -> Source:
-        """Return the commit that a job brings into a workspace which it names, and which has changes."""
+        """Return the repository at the commit to merge into a named workspace that already has changes.
+
+        An update merges the remote's base branch, and other jobs merge `newest_source`. A job that fixes
+        feedback on the pull request merges nothing new, so it gets the commit that the workspace began with.
+        """
         if is_update:
             return self.base_source
         newest = self.newest_source
@@ -94,10 +107,10 @@ class PullRequestRemote(PullRequestServers):
         return newest
 
     async def check_branch(self, view: WorkspaceView, tip: str) -> None:
-        """Check that a commit may be the tip of a workspace's pull request.
+        """Refuse to push `tip` for a pull request if, for example, it builds on the user's unpushed commits.
 
-        Raises:
-            BadInput: it may not, or the workspace has its pull request in another repository.
+        Raises: BadInput: `tip` must not be pushed, or the workspace has its pull request in another
+        repository.
         """
         link = link_of(view)
         if link.number and link.repository != self.repository:
@@ -137,7 +150,10 @@ class PullRequestRemote(PullRequestServers):
         return tip
 
     async def signature(self, view: WorkspaceView) -> str:
-        """Return the marker of a workspace's pull request. Other fleets may use the same workspace name."""
+        """Return the marker in a pull request's body by which it is recognised as this workspace's.
+
+        It includes the task of the first change, since other fleets may use the same workspace name.
+        """
         first = await self.access.workspaces.changes(view.name, 0, min(view.changes, 1))
         return marker("workspace", view.name, *(change.task_id for change in first))
 
@@ -153,7 +169,10 @@ class PullRequestRemote(PullRequestServers):
         return next(pending, None) or next((pull for pull in pulls if signature in pull.body), None)
 
     async def why_over(self, view: WorkspaceView) -> str:
-        """Return why a workspace can take no more work; empty if it can."""
+        """Return why a workspace's pull request has ended; empty if it can take more work.
+
+        It may have been merged or closed. Without a forge, its branch may have been deleted on the remote.
+        """
         if (pull := await self.find(view)) is not None:
             if pull.state is PullRequestState.OPEN:
                 return ""

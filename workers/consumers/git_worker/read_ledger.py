@@ -1,4 +1,7 @@
-"""Reads the ledgers of a result for the git worker, and records the changes that it finds applied."""
+"""Finds out for the git worker which changes of a result are applied, pending or dropped.
+
+The answer for one workspace is a `ResultLedger`. Newly applied changes are also recorded on `proposals`.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -25,7 +28,10 @@ from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 async def read_ledger(
     access: WorkspaceAccess, view: WorkspaceView, source: Source, tip: str | None
 ) -> ResultLedger:
-    """Compare a workspace, whose branch is at `tip`, with the commit of `source`."""
+    """Return which changes of a workspace are applied, pending or dropped, compared with the user's branch.
+
+    `source` has the commit of the user's branch, and `tip` is that of the result branch.
+    """
     lineage = await access.lineage(view, source)
 
     def read() -> ResultLedger:
@@ -46,7 +52,7 @@ async def read_ledger(
 async def record_ledger(
     access: WorkspaceAccess, view: WorkspaceView, source: Source, tip: str | None
 ) -> ResultLedger:
-    """Read a ledger against the tip of the result's own branch, and record what that has received."""
+    """Return `read_ledger`'s result, and write `ChangesApplied` if the user has applied further changes."""
     ledger = await read_ledger(access, view, source, tip)
     if ledger.needs_record:
         applied = ChangesApplied(applied=ledger.seen.applied)
@@ -78,7 +84,7 @@ async def read_kept_changes(
 
 
 async def predecessors(access: WorkspaceAccess, view: WorkspaceView) -> list[WorkspaceView]:
-    """Return the workspaces whose kept changes are carried into this one, the latest first."""
+    """Return the earlier workspaces whose pending changes are carried into this one, the latest first."""
     oldest = view.base.carries_from
     found = []
     while view.base.carried_by and view.name != oldest:
@@ -101,7 +107,10 @@ def _is_red_discarded(source: Source, lineage: Lineage, tip: str | None) -> bool
 async def read_pending_jobs(
     access: WorkspaceAccess, view: WorkspaceView, source: Source, jobs: Sequence[JobState], directory: str
 ) -> list[JobState]:
-    """Return the jobs whose goals are pending in a result; none if all checks are of one directory."""
+    """Return the jobs that have unapplied goals in a result, so that their directories' checks run too.
+
+    Return an empty list if no job has a check outside `directory`.
+    """
     if latest_by_directory(jobs).keys() <= {directory}:
         return []
     authors = authors_of_changes(jobs)

@@ -1,4 +1,4 @@
-"""Reads a job's settings from the user's commits, before its workspace is chosen by them."""
+"""Reads a job's settings from the convoy.toml in the user's commit, before its workspace is chosen."""
 
 import asyncio
 from functools import partial
@@ -24,7 +24,7 @@ from codeconvoy.workers.runtime.projection.protocol import WorkspaceView
 
 
 class SettledImport(NamedTuple):
-    """An import as its job would have sent it, had it known its settings."""
+    """A job's import task, with the settings of the committed convoy.toml filled in, such as the check."""
 
     task: Task
     work: ImportWork
@@ -41,7 +41,9 @@ async def read_settings(
     ref: str,
     remote: PullRequestRemote | None,
 ) -> SettledImport:
-    """Read the settings of a job that begins. It keeps them, even if its ref moves on.
+    """Read a new job's settings from the committed convoy.toml, and fill them into its import task.
+
+    The job keeps these settings, even if its ref moves on.
 
     Raises:
         BadInput: its convoy.toml is invalid, or lacks a setting.
@@ -73,7 +75,11 @@ async def read_own_spec(access: WorkspaceAccess, task: Task) -> JobSpec:
 async def with_present_check(
     access: WorkspaceAccess, task: Task, work: ImportWork, view: WorkspaceView
 ) -> ImportWork:
-    """Let a new job bring the check of convoy.toml to an open pull request, unless a user has given one."""
+    """Let a job replace the check of an open pull request's workspace with the one now in convoy.toml.
+
+    Return `work` with `replaces_check` set, unless a user has set `check` or `prepare` explicitly for this
+    job or for another job of the workspace.
+    """
     if not (view.has_pull_request and work.gate and work.check and task.directory == view.base.directory):
         return work
     jobs = jobs_in(view.name, await read_jobs(access, task, view.name))
@@ -85,7 +91,10 @@ async def with_present_check(
 async def read_users_files(
     access: WorkspaceAccess, work: ImportWork, source: Source, ref: str, view: WorkspaceView | None
 ) -> SettingsFiles:
-    """Return the committed files that count in a workspace. Agents can edit those of its own branch."""
+    """Return the convoy.toml files that apply in a workspace, as the user has committed them.
+
+    They are never read from the workspace's result branch, since agents can edit the files there.
+    """
     commits = [source.commit]
     if view is not None:
         base = view.base

@@ -1,4 +1,4 @@
-"""Takes in what people have done to the result branch: added commits, or rewritten the published ones."""
+"""Brings a person's edits of a result branch into its workspace: added commits, or rewritten history."""
 
 import asyncio
 from itertools import takewhile
@@ -45,7 +45,9 @@ async def read_branch(access: WorkspaceAccess, name: str, source: Source) -> tup
 async def take_in_branch(
     access: WorkspaceAccess, task: Task, view: WorkspaceView, source: Source, tip: str | None
 ) -> str:
-    """Take in the tip of the result branch. Returns the reason if it conflicts with unpublished work.
+    """Merge what people have committed to the result branch, up to `tip`, into its workspace.
+
+    Return an empty string, or the reason why that conflicts with unpublished work.
 
     Raises:
         BadInput: the branch has lost all that was published.
@@ -66,7 +68,10 @@ async def take_in_branch(
 
 
 def check_not_reset(source: Source, view: WorkspaceView, known: Published, tip: str) -> None:
-    """Raise `BadInput` if the branch was reset and has lost the published work, which is not a rewrite."""
+    """Raise `BadInput` if a person has reset the result branch, so that it has lost the published work.
+
+    A rewrite that keeps the work, such as a rebase, is accepted.
+    """
     repo = source.repo
     base = view.base
     ref = ref_tip(source, base.ref) if base.ref != base.branch else None

@@ -1,4 +1,7 @@
-"""Records the checks of a job's whole result: in its workspace's gate, and in the answer to its import."""
+"""Finds all checks that a job's result must pass, such as those of the directories of earlier goals.
+
+The checks are recorded in the settings of the workspace's gate, and in the result of the job's import.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -36,7 +39,10 @@ async def add_result_checks(
     view: WorkspaceView,
     result: Imported,
 ) -> Imported:
-    """Hold a job to the checks that the user's files now have for the workspace that it has entered.
+    """Add to an import's result the further checks that its job must pass, by the user's convoy.toml files.
+
+    These are the checks of other directories and, for a job without a check, that of its workspace. If the
+    workspace has a gate, the gate is configured with them too.
 
     Raises:
         BadInput: the convoy.toml of a pending goal is invalid, or the directory of the gate was deleted.

@@ -1,4 +1,4 @@
-"""Opens a workspace's repository, and takes in the commits of people."""
+"""The git worker's access to workspaces: reads them, and merges people's git commits into them."""
 
 import asyncio
 import sys
@@ -111,7 +111,7 @@ class WorkspaceAccess:
         return await self.workspaces.view(workspace)
 
     async def record(self, record: ProposalRecord) -> None:
-        """Write a record that can't conflict, and wait until readers see it.
+        """Write a record that can't conflict to `proposals`, and wait until the projection shows it.
 
         Raises:
             Unavailable: the broker can't be reached, or the projection is too far behind.
@@ -120,7 +120,7 @@ class WorkspaceAccess:
         await self.workspaces.catch_up(record.workspace)
 
     async def lineage(self, view: WorkspaceView, source: Source, since: int = 0) -> Lineage:
-        """Read the workspace's changes, and fetch the commits that they have taken in."""
+        """Return a workspace's changes after `since`, and fetch the people's commits that they merged."""
         changes = await self.workspaces.changes(view.name, since, view.changes)
         taken = [change.commit for change in changes if change.commit]
         await asyncio.to_thread(fetch_commits, source, taken)
@@ -128,7 +128,7 @@ class WorkspaceAccess:
         return Lineage(view.name, view.base.commit, changes, view.published, since)
 
     async def unpublished(self, view: WorkspaceView, source: Source) -> Lineage:
-        """Return the lineage without the changes whose published commits the repository still has."""
+        """Return a workspace's changes since its last publication; all of them if that commit is gone."""
         known = view.published
         known_change = known.change if known and known.commit in source.repo else 0
         return await self.lineage(view, source, known_change)
@@ -142,9 +142,10 @@ class WorkspaceAccess:
         return Attributes({file.path: file.content or b"" for file in fill(files, blobs)})
 
     async def take_in(self, source: Source, lineage: Lineage, tip: str, origin: str = "") -> str:
-        """Propose what a commit of people brings, once. Gives the reason if it is not in the workspace.
+        """Merge a person's commit `tip` into a workspace, unless the workspace already has it.
 
-        `origin` is the ref or the result branch whose tip the commit is.
+        Return an empty string, or the reason why the commit has not landed, such as a conflict. `origin` is
+        the ref or the result branch whose tip the commit is.
         """
         differences, held = await self.incoming(source, lineage, tip)
         if differences is None:
@@ -158,7 +159,10 @@ class WorkspaceAccess:
         )
 
     async def incoming(self, source: Source, lineage: Lineage, tip: str) -> tuple[Differences | None, str]:
-        """Return what a commit brings, or None if the workspace has it, and a commit that it does have."""
+        """Return the files that the commit `tip` would change in a workspace, and a commit already in it.
+
+        The first value is None if the workspace already has `tip`.
+        """
         heads = await asyncio.to_thread(lineage.heads, source.repo, tip)
         if tip not in heads:
             await self.fetch_files(source, tip)
@@ -166,7 +170,10 @@ class WorkspaceAccess:
         return await asyncio.to_thread(incoming, source.repo, tip, heads), heads[0]
 
     async def withdraw_conflicts(self, source: Source, lineage: Lineage, tip: str) -> None:
-        """Stop asking people to resolve the conflicts with a ref's commits, since the authors now do."""
+        """Void the conflicts with the commits up to `tip` that wait for a person in `convoy conflicts`.
+
+        The goals are about to be carried onto these commits, so their agents resolve the conflicts instead.
+        """
         heads = await asyncio.to_thread(lineage.heads, source.repo, tip)
         for commit in await asyncio.to_thread(_recent_commits, source.repo, tip, heads):
             task_id = _take_in_id(lineage, commit)
@@ -202,9 +209,11 @@ class WorkspaceAccess:
         held: str = "",
         further: Sequence[Edit] = (),
     ) -> str:
-        """Propose a commit's differences, and `further` edits. Gives the reason if they have not landed.
+        """Propose the `differences` of the commit `tip`, and `further` edits, and wait until they land.
 
-        If they need several records, all but the last name the commit `held` instead, if one is given.
+        Return an empty string, or the reason why they have not landed. If the edits need several records, all
+        but the last name the commit `held`, which the workspace already has. So `tip` counts as merged only
+        once all of it has landed. Without `held`, each record names `tip`.
         """
         answer = (await self.workspaces.round(lineage.workspace, task_id)).answer
         if answer is not None:
@@ -318,10 +327,10 @@ def differences_to(repo: pygit2.Repository, lineage: Lineage, number: int, commi
 def edits_of(
     repo: pygit2.Repository, differences: Differences, now: Mapping[str, SeenFile], attributes: Attributes
 ) -> tuple[Edit, ...]:
-    """Return a commit's changes as edits of a workspace that now holds these files.
+    """Turn a commit's `differences` into the edits of a proposal, for a workspace whose files are `now`.
 
-    Edits name blobs of the repository. Files that jobs use come with their contents, to be read
-    at once, as far as they fit into a record. Edits that conflict come first.
+    An edit names a blob of the repository. If the file's content is already on the log, because a job uses
+    it, the edit also has the new content, as far as that fits into a record. Conflicting edits come first.
     """
     conflicts: list[Edit] = []
     others: list[Edit] = []

@@ -29,7 +29,7 @@ class WorkspaceSeries:
 
     @property
     def views(self) -> list[WorkspaceView]:
-        """The oldest comes first."""
+        """The workspaces of the series that have been read so far, the oldest first."""
         return [self._views[number] for number in sorted(self._views)]
 
     @property
@@ -37,7 +37,7 @@ class WorkspaceSeries:
         return self._name(self._last + 1)
 
     async def read(self, number: int) -> bool:
-        """Read one workspace, and return whether its name is used."""
+        """Read the workspace with this number in the series, and return whether its name is taken."""
         if number in self._views:
             return True
         name = self._name(number)
@@ -50,7 +50,10 @@ class WorkspaceSeries:
         return True
 
     async def read_ends(self) -> None:
-        """Read the first and the last workspace, and the one that shows who has adopted the old ones."""
+        """Read the first and the last workspace of the series, and the latest that a user has adopted.
+
+        That user also owns the other workspaces from before jobs had owners.
+        """
         self._last = await self._read_latest(by_series(self.first))
         if self._last:
             await self.read(1)
@@ -59,9 +62,10 @@ class WorkspaceSeries:
             self._last += 1
 
     async def read_last_of(self, owner: str, branch: str, fits: Callable[[WorkspaceView], bool]) -> None:
-        """Read the workspaces that an owner has or may adopt, back to the last that fits.
+        """Read the series backwards, up to the owner's latest workspace for which `fits` is true.
 
-        Those with this branch are read in the same way.
+        The same is done for the workspaces from before jobs had owners, and for those whose result branch is
+        `branch`.
         """
         if len(self._views) == self._last:
             return
@@ -105,16 +109,20 @@ class WorkspaceSeries:
 
 
 def oldest_first(several: Iterable[WorkspaceSeries]) -> list[WorkspaceView]:
-    """Return the workspaces of several series. Those of earlier versions are in the order of their series."""
+    """Return the workspaces that were read of several series in one list, by the time of their opening.
+
+    Workspaces that earlier versions opened have no such time, and keep the order of their series.
+    """
     return list(heapq.merge(*(series.views for series in several), key=_opened_at))
 
 
 def opened_after(
     asked: Base, earlier: Iterable[WorkspaceView], last: WorkspaceView | None
 ) -> BranchIdentity | None:
-    """Return the identity of a new workspace, which comes after the others even if a clock is wrong.
+    """Return the `BranchIdentity` for a new workspace, with an opening time after all `earlier` ones.
 
-    `last` is the one that it replaces.
+    Workspaces are ordered by that time, so a wrong clock must not put the new one first. `last` is the
+    workspace that it replaces. Return None if `asked` has no identity, as for a repository at a URL.
     """
     if asked.identity is None:
         return None

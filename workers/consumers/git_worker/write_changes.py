@@ -38,10 +38,11 @@ async def write_changes(
     base: Base,
     has_pull_request: bool,
 ) -> str:
-    """Write a commit for each change, and one for a reset with its copies, which are the keys of `originals`.
+    """Write a git commit for each change on top of `start`, and return the last commit. No branch is moved.
 
-    The last commit contains the branch's present tip. The commits of the ref of `base` that precede all work
-    need no merge: the branch begins on them.
+    A reset and the changes that were carried back after it, which are the keys of `originals`, share one
+    commit. The last commit descends from `tip`, the result branch's present tip. If the first changes only
+    merge new commits of the user's branch, they get no merge commits: the result branch begins on those.
     """
     repo = source.repo
     followed = base.ref

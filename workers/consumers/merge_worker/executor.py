@@ -1,4 +1,4 @@
-"""Merges a proposal with what has landed since its snapshot: tasks of the role `merge`, and of mergers.
+"""Merges a proposal with the changes that have landed since its snapshot. Merge tasks of any role run here.
 
 git merges the trees. What it could not merge is left to the merge rules (`structural`), or to an agent
 (`semantic`). A merge is never trusted because it is clean: see `validate` and `meetings`.

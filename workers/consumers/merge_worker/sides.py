@@ -49,7 +49,10 @@ class MergeSides:
 
 
 async def read_sides(files: FileReader, workspace: str, proposed: Proposed, after: int = 0) -> MergeSides:
-    """Read the trees of a proposal's merge, from a snapshot that includes the change `after`."""
+    """Read the three trees for merging a proposal: its base, the newest snapshot, and its own files.
+
+    The newest snapshot includes at least the change `after`.
+    """
     paths = [edit.path for edit in proposed.edits]
     base = {edit.path: edit.base for edit in proposed.edits if edit.base is not None}
     theirs = {edit.path: edit.result for edit in proposed.edits if edit.result is not None}
@@ -84,7 +87,10 @@ async def read_sides(files: FileReader, workspace: str, proposed: Proposed, afte
 async def read_all_sides(
     files: FileReader, workspace: str, proposed: Proposed, sides: MergeSides
 ) -> MergeSides | None:
-    """Add all contents, and the other changed files, to which code may have moved. None: too many."""
+    """Extend a merge's `sides` by the other files that have changed meanwhile, and by all their contents.
+
+    Code may have moved to any of these files. Return None if there are more than `MAX_FILES`.
+    """
     head = sides.now.number
     landed = touched_files(await files.workspaces.changes(workspace, proposed.last_seen, head))
     if len(landed.keys() | sides.now.files.keys()) > MAX_FILES:
@@ -104,9 +110,10 @@ async def read_all_sides(
 async def read_last_seen(
     files: FileReader, workspace: str, proposed: Proposed, paths: Collection[str]
 ) -> int:
-    """Return the last change that a proposal's author has seen of some files.
+    """Return the number of the last change to `paths` that the author of a proposal has seen.
 
-    A person's commit is proposed on the newest snapshot, although it builds on older versions.
+    For an agent, that follows from its snapshot. A person's commit is proposed on the newest snapshot, so the
+    versions of the files on which it builds decide.
     """
     bases = ((edit.path, edit.base) for edit in proposed.edits if proposed.commit and edit.path in paths)
     versions = [await _version(files, workspace, path, base) for path, base in bases if base]
@@ -168,10 +175,10 @@ async def _version(files: FileReader, workspace: str, path: str, entry: Entry) -
 def possible_renames(
     paths: Collection[str], base: Tree, changes: Sequence[Change]
 ) -> tuple[dict[str, Entry], dict[str, Entry]]:
-    """Return the files outside `paths` that the changes have added, and those they have deleted.
+    """Return the files outside `paths` that `changes` have added and deleted, for git's rename detection.
 
-    git has to see both: else it takes a file for the new name of one that is merely similar. Only files that
-    were moved as they are can be left out, as git would pair them first.
+    git has to see both kinds, or it takes a file for the new name of one that is merely similar. Only files
+    that were moved without an edit are left out, as git would pair them first.
     """
     others = [file for file in touched_files(changes).values() if file.path not in paths]
     added = {path: new for path, old, new in others if new is not None and old is None}

@@ -1,4 +1,4 @@
-"""Reports to a job that a runner is still checking for it. The rules are in the module `long_checks`."""
+"""Reports to a job every minute that a runner is still running its check. `long_checks` has the rules."""
 
 import asyncio
 from collections.abc import AsyncIterator

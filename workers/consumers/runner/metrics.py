@@ -41,7 +41,7 @@ class RunnerMetrics:
         count_wanted_runs: Callable[[], int],
         measure_retest_age: Callable[[], float],
     ) -> None:
-        """Show the load of one pool's runner from now on."""
+        """Register the callbacks from which the metrics read the load of this process's runner in `pool`."""
 
         def is_idle() -> bool:
             """A runner can take no piece if it is sick, or if other workers have all cores of its machine."""

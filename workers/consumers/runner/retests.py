@@ -48,7 +48,10 @@ _FAILURES = {
 
 @dataclass(frozen=True, slots=True)
 class Retests:
-    """Does `RetestWork`. It changes neither the workspace nor any branch."""
+    """Runs the check on a pull request merged with the tip of its base (`RetestWork`), and reports it.
+
+    It changes neither the workspace nor any branch.
+    """
 
     jobs: Jobs
     workspaces: Workspaces
@@ -66,7 +69,7 @@ class Retests:
         return now - min(tuple(self._began), default=now)
 
     async def run(self, task: Task, work: RetestWork) -> None:
-        """Record the verdict, unless a newer head or base replaces the retest first."""
+        """Run one retest and report its verdict. Stop without one if a newer head or base replaces it."""
         is_awaited = partial(self._is_awaited, task.workspace, work.retest)
         if not await is_awaited():
             return

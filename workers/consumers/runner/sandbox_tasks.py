@@ -136,7 +136,10 @@ class SandboxTasks:
         return self.propose(task, tree.number, tested, reads)
 
     async def trial(self, task: Task, work: TrialWork) -> Proposed:
-        """Run the check with a tester's tests. It is not a regression if it also failed without them."""
+        """Run the check on a held proposal with a tester agent's new tests, and return the outcome.
+
+        A failure is a regression only if the check passes without these tests, or without the whole proposal.
+        """
         head = await self._head(task)
         tree = await self._tree_of(task, work.held)
         reuse = iter([Reuse.SAME_TREE])  # blame needs new runs
@@ -175,7 +178,10 @@ class SandboxTasks:
         return self.propose(task, tree.number, checked)
 
     async def check(self, task: Task, work: CheckWork, head: WorkspaceView | None = None) -> Proposed:
-        """Run a job's last check with its own settings. Only with `head` can there be a control run."""
+        """Run a job's last check with the job's own settings instead of a gate's, and return the outcome.
+
+        If the workspace's `head` is given, a failure can be compared with a run on the user's commit alone.
+        """
         tree = await self._snapshots.read(task.workspace, await self._head(task))
         async with self.recording(task) as log:
             commands = self._check_commands(task, work, log)
@@ -204,7 +210,10 @@ class SandboxTasks:
     def control(
         self, task: Task, work: CheckWork, head: WorkspaceView, log: CommandLog
     ) -> ReadControl | None:
-        """Return the reader of the user's commit with which a failure is compared, if the work names one."""
+        """Return a function that prepares the control run: the check on the user's commit, without goals.
+
+        A failed last check is compared with that run. Return None if `work.control` names no commit.
+        """
 
         async def read() -> Control:
             commands = self._check_commands(task, work, log)

@@ -1,4 +1,4 @@
-"""Merges a kept change into the newest snapshot of a workspace, without its author."""
+"""Carries one pending change onto the newest snapshot of a workspace by a merge, without its agent."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -27,7 +27,7 @@ _NAMED_FILES = 5
 
 @dataclass(frozen=True, slots=True)
 class MergedChange:
-    """A kept change on the newest snapshot."""
+    """The result of carrying one pending change onto a workspace's newest snapshot: edits and conflicts."""
 
     proposed: Proposed
     """Its edits, with markers in the conflicting files."""
@@ -50,9 +50,10 @@ async def merge_change(
     carried: CarriedChange,
     queued: Sequence[FileChange] = (),
 ) -> MergedChange:
-    """Merge a change as a retry's draft is merged. It keeps its author and its commit message.
+    """Merge the edits of an earlier change, `carried`, into the newest snapshot of the task's workspace.
 
-    The `queued` edits count as a part of the newest snapshot.
+    The merge is the same as for a retry's draft, and the change keeps its author and its commit message. The
+    `queued` edits, which wait at the gate, count as a part of the newest snapshot.
 
     Raises:
         AgentError, BadInput, Unavailable: a snapshot can't be read.
@@ -108,10 +109,9 @@ async def merge_change(
 async def carry_change(
     workspaces: WorkspaceFiles, records: Records | None, snapshots: Snapshots, task: Task, work: CarryWork
 ) -> Proposed:
-    """Return the proposal that lands a kept change again.
+    """Return a proposal that repeats an earlier change on the workspace's newest snapshot, like a rebase.
 
-    Raises:
-        AgentError: it conflicts or has a function to read, so its author is needed.
+    Raises: AgentError: the change conflicts, or both sides have changed one function, so its agent is needed.
     """
     queued = await _read_queued_edits(records, task.workspace, work.stacked_on)
     merged = await merge_change(workspaces, snapshots, task, work.carried, queued)

@@ -1,7 +1,7 @@
-"""Takes changes out of the files between which code has moved. A file's own history can't show that.
+"""Undoes changes in files between which code has moved, which the history of a single file can't show.
 
-Each change is merged in reverse. So an edit is taken out at the new place of its code, and a move is taken
-back with the later edits of that code.
+Each change is merged in reverse. So if a goal has edited a function that was later moved to another file, the
+edit is undone in that file. If the goal has moved the function, it moves back with its later edits.
 """
 
 import asyncio
@@ -17,7 +17,11 @@ from codeconvoy.workers.snapshots.update import with_edits
 async def revert_moved_lines(
     snapshots: Snapshots, workspace: str, own: Sequence[Change], changes: Sequence[Change]
 ) -> dict[str, Version | None]:
-    """Return those files after all `changes`, without the `own` ones. If one conflicts, all are None."""
+    """Undo the `own` changes in the files between which code has moved, and return these files by path.
+
+    `changes` are all changes of the workspace. If one of the files conflicts, every value is None. The result
+    is empty if no code has moved.
+    """
     numbers = {change.number for change in own}
     edited = {file.path for change in own for file in change.files}
     later = (change for change in changes if change.number > own[0].number and change.number not in numbers)

@@ -1,4 +1,7 @@
-"""Reads how far the work of a workspace is back after a reset. See `workers.result.resets`."""
+"""Finds out whether all goals have been carried back into a workspace that was reset to a new base.
+
+`workers.result.resets` explains resets.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -18,7 +21,7 @@ from codeconvoy.workers.runtime.projection.protocol import Change, WorkspaceView
 
 @dataclass(frozen=True, slots=True)
 class OpenReset:
-    """A reset that is not published yet."""
+    """A reset of a workspace to a new base that is not published yet, and how far its goals are back."""
 
     change: Change
     lacks_work: bool
@@ -28,7 +31,10 @@ class OpenReset:
 
     @property
     def end(self) -> int:
-        """The first change that the branch may get, if no work is lacking."""
+        """The number of the last change that was carried back after the reset, or else of the reset itself.
+
+        The result branch must not be published up to any earlier change, since it would then lose goals.
+        """
         return max((self.change.number, *self.originals))
 
 
@@ -62,7 +68,9 @@ async def read_open_reset(access: WorkspaceAccess, task: Task, source: Source) -
 
 
 async def wait_for_other_carrier(access: WorkspaceAccess, task: Task, view: WorkspaceView) -> None:
-    """Put an import off while another job brings the work back. Its own could not be published before.
+    """Postpone a job's import while another job carries the workspace's goals back after a reset.
+
+    Until that is done, the postponed job could not publish its own work.
 
     Raises:
         Paused: names that job.

@@ -74,7 +74,7 @@ async def read_own_job(access: WorkspaceAccess, task: Task) -> JobState | None:
 
 
 async def read_jobs(access: WorkspaceAccess, task: Task, workspace: str) -> Sequence[JobState]:
-    """Return the open jobs, and those of a workspace and of all whose changes were carried into it.
+    """Return all open jobs, the jobs of a workspace, and those of the workspaces that it has replaced.
 
     Wait until the projection shows what the task's own job has done so far.
     """
@@ -101,7 +101,10 @@ async def add_carry_plan(
     view: WorkspaceView,
     result: Imported,
 ) -> Imported:
-    """Add to the result of an import what its job has to do for the kept changes.
+    """Add to an import's result the pending changes that its job must carry into the workspace `view`.
+
+    The result also gets the goals that are left out because their agents wait for the user, and whether the
+    job must run the check on the earlier work.
 
     Raises:
         BadInput: the job could not publish, since its branch waits for the user's answer.
@@ -213,7 +216,7 @@ async def _wait_for_opener(access: WorkspaceAccess, task: Task, view: WorkspaceV
 
 @dataclass(frozen=True)
 class _Planner:
-    """Describes kept changes for their authors."""
+    """Builds the `CarriedChange` for each pending change: its files, its author, and why it is carried."""
 
     source: Source
     ref: str
@@ -288,7 +291,10 @@ class _Planner:
         )
 
     def mend(self, pending: Sequence[KeptChange], output: str) -> list[CarriedChange]:
-        """Return the task of the author whose files a failed check names, or else of the last author."""
+        """Return a request to one goal's agent to repair a check that fails after the user's commits.
+
+        The goal is the last one whose files the check's `output` names, or else the last of all.
+        """
         authored = [kept for kept in pending if kept.change.task_id in self.authors]
         if not authored:
             return []

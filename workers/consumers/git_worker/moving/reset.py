@@ -43,7 +43,9 @@ _UNMERGED = replace(PEOPLE, strategies=(Strategy.FIRST_WRITER_WINS,))
 async def reset_to_base(
     access: WorkspaceAccess, task: Task, source: Source, ref: str, *, is_update: bool = False
 ) -> str:
-    """Take in the commit of `source`, and take out all work. Return the reason if that is not possible.
+    """Reset a workspace's files to the commit of `source`, so that its goals can be carried onto that.
+
+    Return an empty string, or the reason why the reset is not possible.
 
     Raises:
         Unavailable: other work has landed in between.
@@ -109,7 +111,10 @@ async def _land_underlying(
 async def tip_before_push(
     access: WorkspaceAccess, view: WorkspaceView, source: Source, tip: str | None
 ) -> str:
-    """Return the last known tip of the branch if a person has moved it during an open reset; else empty."""
+    """Return the result branch's previous tip if a person has pushed to it during an unpublished reset.
+
+    `tip` is the branch's tip now. The result is empty if there is no such reset, or no new push.
+    """
     published = view.published
     if tip is None or published is None or view.base.branch == view.base.ref:
         return ""
@@ -133,7 +138,10 @@ async def tip_before_push(
 async def rewind_for_push(
     access: WorkspaceAccess, task: Task, view: WorkspaceView, source: Source, tip: str | None
 ) -> bool:
-    """Take in a push during an open reset, on the files that its author has seen. False if there is none.
+    """Merge a person's push to the result branch into a workspace whose reset is not published yet.
+
+    The person has built on the branch and not on the reset files, so the workspace's files are first set back
+    to the branch. Return False if there is no such push.
 
     Raises:
         BadInput: the branch has lost all that was published.

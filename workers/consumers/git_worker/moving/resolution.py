@@ -1,4 +1,4 @@
-"""Reads a kept change as a person has resolved it."""
+"""Lets a carried change keep the lines with which a person has resolved its earlier conflict in git."""
 
 import asyncio
 from collections.abc import Collection, Mapping
@@ -21,7 +21,10 @@ from codeconvoy.workers.snapshots.update import FileChange, with_edits
 async def as_resolved(
     snapshots: Snapshots, carried: CarriedChange, old: SnapshotTree, edits: list[FileChange]
 ) -> tuple[SnapshotTree, list[FileChange]]:
-    """Return a change's snapshot and edits, with the person's version of each resolved file.
+    """Return the base files and the edits of a carried change, as a person has resolved its conflict.
+
+    In each resolved file, the edit then leads from the user's branch to the change's share of the person's
+    version. Without such a resolution, `old` and `edits` are returned as they are.
 
     Raises:
         AgentError: the person's commit is gone.

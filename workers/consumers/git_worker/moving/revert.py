@@ -45,9 +45,10 @@ _NAMED = 5
 
 
 async def revert(access: WorkspaceAccess, snapshots: Snapshots, task: Task, work: RevertWork) -> Proposed:
-    """Propose the files without the changes of a job. Files that have to stay are named in the summary.
+    """Return a proposal that undoes the changes of a job, or of some of its goals, in the task's workspace.
 
-    What fits into no record takes several changes. If a task comes again, it finds what is left to be done.
+    A file on which others have built stays as it is, and the proposal's summary names it. If the edits don't
+    fit into one record, all but the last part are landed here. A repeated task undoes only what is left.
 
     Raises:
         AgentError: one of several changes has not landed.
@@ -164,7 +165,7 @@ class _Removal:
         self._drop_terms = drop_terms
 
     def apply(self, versions: Sequence[SeenFile]) -> Version | None:
-        """Return the last version of a file without the changes; None if others have built on them."""
+        """Return a file's last version without the `own` changes; None if later changes build on them."""
         last = versions[-1]
         undone = {one.change for one in versions if one.change in self._undone.get(one.path, ())}
         if self._drop_terms is None:
@@ -176,7 +177,7 @@ class _Removal:
         return replay_without(versions, left_out, self._drop_terms)
 
     def find_obstacle(self, versions: Sequence[SeenFile]) -> int:
-        """Return the change of a file since which the changes can't be taken out."""
+        """Return the number of the later change to a file that prevents undoing the `own` changes."""
         for index in reversed(range(1, len(versions))):
             if self.apply(versions[:index]) is not None:
                 return versions[index].change

@@ -1,7 +1,8 @@
 """Refuses to undo a goal whose lines a person has resolved together with those of other goals.
 
-Nothing shows which part of such lines is whose. Carrying gives them all to the first goal, so its undo would
-take the others' work along, and theirs would leave it.
+Suppose that goals A and B edit the same lines, and that the user resolves a conflict there by hand. Nothing
+shows which part of the new lines is whose, so carrying gives them all to A. An undo of A would then remove
+B's work too, and an undo of B would leave B's work in place.
 """
 
 import asyncio
@@ -47,7 +48,10 @@ async def check_separable(
     own: Sequence[Change],
     paths: Collection[str],
 ) -> None:
-    """Raise `BadInput` if the `own` changes share resolved lines with others, in `paths` or else any file."""
+    """Refuse to undo the `own` changes if a person has resolved their lines together with other goals'.
+
+    Only the files in `paths` are examined, or all files if that is empty. The error is `BadInput`.
+    """
     view = ledger.view
     source = (await snapshots.read(view.name, own[-1].number)).repositories.source
     resolution = await asyncio.to_thread(_read_resolution, source, view, await access.lineage(view, source))

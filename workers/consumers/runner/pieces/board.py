@@ -36,7 +36,10 @@ class PieceState(StrEnum):
 
 
 class RunnerBoard(Protocol):
-    """Every call may raise `Unavailable`."""
+    """The shared store in which runners report their idle cores, and offer each other pieces of a check.
+
+    Every call may raise `Unavailable`.
+    """
 
     async def report_room(self, runner: str, room: RunnerRoom) -> None: ...
 
@@ -49,13 +52,13 @@ class RunnerBoard(Protocol):
         ...
 
     async def renew_offer(self, offer_id: str) -> PieceState:
-        """Note that a piece is still wanted, and return its state."""
+        """As the sender of a piece, extend its lease, and return the state that its taker reports."""
         ...
 
     async def withdraw(self, offer_id: str) -> None: ...
 
     async def report_state(self, offer_id: str, state: PieceState) -> bool:
-        """Report the state of a piece, and return whether it is still wanted."""
+        """As the taker of a piece, report its state, and return whether its sender still wants it."""
         ...
 
 

@@ -35,7 +35,10 @@ class EditedSnapshot(msgspec.Struct, frozen=True, tag=True):
 
 
 class PieceOrder(msgspec.Struct, frozen=True, kw_only=True):
-    """One command on one exact tree. An offer names one of its shards."""
+    """Describes for other runners one command of a check, and the exact files on which to run it.
+
+    It is stored once on the topic `results`. Each `PieceOffer` then names one shard of it.
+    """
 
     id: str
     command: CheckCommand
@@ -68,7 +71,10 @@ class PieceOffer(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, slots=True)
 class PieceRecords:
-    """Stores orders and answers like drafts: under a key, in parts if they are large, and for 30 days."""
+    """Writes and reads the orders and answers that runners exchange through the topic `results`.
+
+    They are stored like agents' drafts: under a key, in parts if they are large, and for 30 days.
+    """
 
     writer: ProposalWriter
     records: Records
@@ -76,7 +82,10 @@ class PieceRecords:
 
     @contextmanager
     def lending_key(self, workspace: str) -> Iterator[str]:
-        """Yield a key that this runner does not use now. Keys are reused, since Redis indexes each."""
+        """Reserve a key for one order or answer on the topic `results`, for the duration of the block.
+
+        Keys are reused afterwards, since Redis keeps an index entry for each key.
+        """
         keys = (ids.derived("piece", workspace, self.writer.source, number) for number in count())
         key = next(key for key in keys if key not in self._used)
         self._used.add(key)
@@ -93,7 +102,7 @@ class PieceRecords:
     async def read[Message: (PieceOrder, PieceAnswer)](
         self, key: str, kind: type[Message], id_: str
     ) -> Message | None:
-        """Return a message; None if a later one has replaced it, or another version has written it."""
+        """Return the order or answer `id_` stored under `key`; None if it was replaced or is unreadable."""
         stored = await self.records.draft(key)
         if stored is None or stored.attached is None:
             return None

@@ -1,4 +1,7 @@
-"""Sends pieces to the other runners of the pool, and stops using a runner that spoils them."""
+"""Sends pieces of a check to the other runners of the pool, and avoids runners that prove faulty.
+
+A runner is faulty if it does not finish its pieces, or fails pieces that pass elsewhere.
+"""
 
 import asyncio
 import logging
@@ -53,7 +56,7 @@ def _remember[Key, Value]() -> TTLCache[Key, Value]:
 
 @dataclass(eq=False, repr=False)
 class PieceSender:
-    """What one runner knows of the others."""
+    """Offers pieces of checks to other runners, and remembers which of them passed, failed or lost one."""
 
     board: RunnerBoard
     records: PieceRecords
@@ -66,7 +69,11 @@ class PieceSender:
     """The runner on which a piece has failed, by the piece's files, command and shard."""
 
     def for_workspace(self, workspace: str, merges: Mapping[str, MergedHeads] = frozendict()) -> OtherRunners:
-        """Return the runners for a workspace's snapshots, and for its trial merges, by their commits."""
+        """Return the object through which a workspace's checks send pieces to other runners.
+
+        `merges` describes each trial merge of a pull request by its commit, so that another runner can
+        rebuild it.
+        """
         return _WorkspaceRunners(self, workspace, merges)
 
     def note_fault(self, workspace: str, runner: str, fault: str) -> None:

@@ -48,7 +48,10 @@ logger = logging.getLogger(__name__)
 
 @dataclass(eq=False, repr=False, kw_only=True)
 class PieceTaker:
-    """Takes offers from its creation until `close`. Create it in a running event loop."""
+    """Runs the pieces of checks that other runners offer, in the background, from creation until `close`.
+
+    Create it in a running event loop.
+    """
 
     board: RunnerBoard
     records: PieceRecords

@@ -20,7 +20,7 @@ type FileOfChange = tuple[str, int, str]
 
 @dataclass(frozen=True, slots=True)
 class KeptChange:
-    """The edits of a change that are still wanted."""
+    """A pending change of a result, with those of its files in which the user has not undone it."""
 
     ledger: ResultLedger
     change: Change
@@ -54,7 +54,10 @@ class KeptChanges:
 
 
 def kept_changes(ledgers: Iterable[ResultLedger], jobs: Sequence[JobState]) -> KeptChanges:
-    """Follow the changes through workspaces that have replaced each other, given the oldest first."""
+    """Return a result's pending changes: those that its newest workspace has, and those still to be carried.
+
+    `ledgers` are those of the workspaces that have replaced each other, the oldest first.
+    """
     kept = KeptChanges()
     for ledger in ledgers:
         kept = KeptChanges() if ledger.is_discarded else _kept_in(ledger, kept.pending, jobs)
@@ -97,7 +100,10 @@ def _in_original_order(ledger: ResultLedger, jobs: Sequence[JobState]) -> list[C
 
 
 def originals_of(workspace: str, changes: Iterable[Change], jobs: Iterable[JobState]) -> Originals:
-    """Return the originals of those changes that were carried within a workspace."""
+    """Map each change that was carried within a workspace, after a reset, to the changes that it repeats.
+
+    Keys and values are change numbers.
+    """
     by_task = {
         state.task.task_id: carried.numbers
         for state in carrying_tasks(jobs)
@@ -135,7 +141,10 @@ def _resolved_changes(ledger: ResultLedger) -> list[Change]:
 
 
 def resolution_of(kept: KeptChange, lacking: Sequence[KeptChange]) -> CarriedResolution | None:
-    """Return the resolution that is carried as a part of a change, if there is one."""
+    """Return a person's resolution of a git conflict that must be carried with the change `kept`, if any.
+
+    `lacking` are all changes that are still to be carried, some of which may share the resolved files.
+    """
     resolution = kept.ledger.resolution
     resolved = resolution.paths | resolution.further
     if kept.change.number not in resolution.changes:
@@ -179,9 +188,10 @@ def carrying_tasks(jobs: Iterable[JobState]) -> Iterator[TaskState]:
 
 
 def waiting_goals(jobs: Sequence[JobState], job_id: str) -> dict[str, GoalTask]:
-    """Return the goals whose authors were left with a question while they carried them, by their ids.
+    """Return the goals, by id, whose agents asked the user a question while carrying them, and still wait.
 
-    Those that the job `job_id` continues are not among them: the user has answered, or wants another try.
+    Each has its last task. Goals that the job `job_id` continues are left out: the user has answered, or
+    wants another try.
     """
     retried = (task for job in jobs if job.job_id == job_id and job.spec for task in job.spec.retry.tasks)
     continued = {task.continues[-1] for task in retried if task.continues}
@@ -197,14 +207,20 @@ def waiting_goals(jobs: Sequence[JobState], job_id: str) -> dict[str, GoalTask]:
 
 
 def carried_files(tasks: Iterable[TaskState]) -> set[FileOfChange]:
-    """Return the edits that these tasks have carried. An author may have found that none is needed."""
+    """Return (workspace, change number, path) for each file edit that these tasks have finished carrying.
+
+    An edit also counts if the task's agent has found that it is no longer needed.
+    """
     return _files_of(
         state.task.carried for state in tasks if state.status is TaskStatus.DONE or state.changed
     )
 
 
 def files_in_flight(jobs: Iterable[JobState], workspace: str) -> set[FileOfChange]:
-    """Return the edits that running jobs carry into a workspace, or have tried to."""
+    """Return (workspace, change number, path) for each file edit that running jobs carry into a workspace.
+
+    That includes the edits which these jobs have yet to carry, or have tried to.
+    """
     running = [job for job in jobs if not job.ended and job.spec and job.spec.workspace == workspace]
     tried = (state.task.carried for state in carrying_tasks(running) if state.task.workspace == workspace)
     return _files_of(tried) | _files_of(change for job in running for change in job.following.pending)
@@ -231,7 +247,10 @@ def _files_of(changes: Iterable[CarriedChange | None]) -> set[FileOfChange]:
 
 
 def net_changes(changes: Iterable[KeptChange], authors: Mapping[str, TaskState]) -> list[KeptChange]:
-    """Join the changes of a goal that revise each other."""
+    """Combine the changes of one goal that edit the same files, so that they are carried together.
+
+    They stay apart if another change has edited one of these files in between.
+    """
     net: list[KeptChange] = []
     places: dict[tuple[str, str], int] = {}
     for kept in changes:
@@ -247,7 +266,10 @@ def net_changes(changes: Iterable[KeptChange], authors: Mapping[str, TaskState])
 
 
 def split_by_job(net: KeptChange, authors: Mapping[str, TaskState]) -> Iterator[KeptChange]:
-    """Yield each job's part of a net change, so that the job can still be undone after it was carried."""
+    """Split a goal's combined changes (see `net_changes`) into one part for each job that has made some.
+
+    Each job's part is then carried as a change of its own, so the job can still be undone afterwards.
+    """
 
     def job_of(change: Change) -> str:
         author = authors.get(change.task_id)

@@ -28,7 +28,10 @@ _SQUASHED = re.compile(r"^(?:commit |Convoy-Squashed: |Convoy: .*squash=)([0-9a-
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The commits of a result, as a branch sees them. Each list begins with the oldest, and has no merges."""
+    """The commits of a result branch, grouped by whether the user's branch has, lacks or conflicts with them.
+
+    Each list begins with the oldest commit, and has no merges.
+    """
 
     applied: Sequence[pygit2.Commit]
     """The workspace's commits that the branch has."""
@@ -49,7 +52,7 @@ class Comparison:
 
     @property
     def is_applied(self) -> bool:
-        """Whether the branch has all of the result's own work."""
+        """Whether the user's branch has all of the result's own commits, or copies of them."""
         return not self.pending
 
 
@@ -64,7 +67,7 @@ def compare_result(
     *,
     squashed: Collection[pygit2.Oid] = (),
 ) -> Comparison:
-    """Compare a result with a branch.
+    """Find out which commits of a result branch the user's branch has, lacks or conflicts with.
 
     Args:
         repo: holds all three commits.
@@ -120,9 +123,11 @@ def merge_base_without(
     foreign: Sequence[pygit2.Commit],
     copied: Sequence[pygit2.Commit],
 ) -> str:
-    """Return the base of a merge that brings neither the foreign commits nor the copied ones.
+    """Return a merge base with which merging `result` into `head` brings only the result's pending commits.
 
-    If the result has restored the user's version of a file, it has already left out the copies before that.
+    The merge leaves out the `foreign` commits, on which the result only builds, and the `copied` ones, which
+    `head` has under other ids. If a commit of the result has restored the user's version of a file, the
+    copied edits of that file before it are already gone, and are not left out a second time.
     """
     copied = _carried_by_updates(repo, result, head, copied)
     base = base_without(repo, result, head, [*foreign, *copied])
@@ -206,7 +211,10 @@ def _recorded_commits(
 
 
 def squashed_tips(repo: pygit2.Repository, result: str, head: str, tips: Sequence[str]) -> list[str]:
-    """Return the tips of other branches that had a part of a result, and were then squashed into `head`."""
+    """Return those `tips` of other branches that held commits of a result, and were squashed into `head`.
+
+    For example, the user may edit a result on a branch of their own, and then squash that branch.
+    """
     absent = list(walk(repo, result, [head]))
     if not _rewritten_away(repo, absent, head, tips):  # one walk answers the usual case
         return []

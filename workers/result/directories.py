@@ -1,4 +1,7 @@
-"""Each directory in which a job of a result began has a check of its own, and all of them judge it."""
+"""Finds the checks that a result must pass if its jobs were started in different directories.
+
+Each such directory has a check of its own, and the result has to pass all of them.
+"""
 
 from collections.abc import Iterable
 from contextlib import suppress
@@ -21,7 +24,7 @@ type JobsByDirectory = dict[str, tuple[JobState, JobSpec]]
 
 
 def latest_by_directory(jobs: Iterable[JobState]) -> JobsByDirectory:
-    """Return the latest job with a check of each directory."""
+    """Map each directory to the latest job that was started there with a check, and to that job's spec."""
     ordered = sorted(jobs, key=lambda job: job.submitted_at)
     return {job.spec.directory: (job, job.spec) for job in ordered if job.spec and job.spec.check}
 
@@ -31,7 +34,11 @@ def jobs_in(workspace: str, jobs: Iterable[JobState]) -> list[JobState]:
 
 
 def present_jobs(files: SettingsFiles, jobs: Iterable[JobState]) -> dict[str, JobSpec]:
-    """Return the latest job with a check of each directory that a commit still has, by its present path."""
+    """Map each directory to the spec of the latest job that was started there with a check.
+
+    Directories have their paths in the commit of `files`: renamed ones are followed, and deleted ones left
+    out.
+    """
     pairs = sorted(latest_by_directory(jobs).values(), key=lambda pair: pair[0].submitted_at)
     specs = (present_job(files, *pair) for pair in pairs)
     tree = files.repo[files.commit].peel(pygit2.Tree)
@@ -39,7 +46,10 @@ def present_jobs(files: SettingsFiles, jobs: Iterable[JobState]) -> dict[str, Jo
 
 
 def present_job(files: SettingsFiles, job: JobState, spec: JobSpec) -> JobSpec:
-    """Return a spec that stems from `job` with the user's overrides, and its directory's present path."""
+    """Return a job's `spec` with its directory's path in the commit of `files`, in case it was renamed.
+
+    The result also records which settings the user has set explicitly: see `with_given`.
+    """
     spec = with_given(files.repo, job, spec)
     if spec.group:  # the directory is a part of the target's name
         return spec
@@ -48,7 +58,10 @@ def present_job(files: SettingsFiles, job: JobState, spec: JobSpec) -> JobSpec:
 
 
 def with_given(repo: pygit2.Repository, job: JobState, spec: JobSpec) -> JobSpec:
-    """If a spec has recorded no overrides, take those settings that differ from the file of its commit."""
+    """Return a job's `spec` with `given` filled in: the settings that the user has set explicitly.
+
+    If the spec has not recorded them, they are those that differ from the convoy.toml of the job's commit.
+    """
     if spec.given is not None:
         return spec
     names = CHECK_SETTINGS
@@ -60,7 +73,10 @@ def with_given(repo: pygit2.Repository, job: JobState, spec: JobSpec) -> JobSpec
 
 
 def held_to(spec: JobSpec, base: Base, neighbours: Iterable[JobState]) -> JobSpec:
-    """Give a job without a check that of its workspace, whose jobs are `neighbours`."""
+    """Return a job's `spec` with the check of its workspace filled in, if the job has no check of its own.
+
+    `base` is the workspace's base, and `neighbours` are its jobs, which know the check's other settings.
+    """
     if spec.check or not base.check:
         return spec
     given = None
@@ -83,7 +99,7 @@ def held_to(spec: JobSpec, base: Base, neighbours: Iterable[JobState]) -> JobSpe
 
 
 def borrowed_check(job: JobState, base: Base) -> DirectoryCheck | None:
-    """Return the settings with which a job without a check runs that of its workspace at its end."""
+    """Return the workspace's check, as a job without a check of its own runs it at its end; or None."""
     if job.spec is None or job.spec.check or job.imported is None:
         return None
     if base.gate is not None:  # the gate has these settings

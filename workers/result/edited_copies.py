@@ -1,7 +1,8 @@
-"""Finds the commits of a result that the user has taken with edits, and without their trailers.
+"""Finds the commits of a result that the user has copied with edits, and without codeconvoy's trailers.
 
-Only content shows that: one commit of the user adds most of the lines and files that such a commit adds.
-The user may have written the same by themselves, so the change is only presumed applied, and screens name it.
+Only content shows that: one commit of the user adds most of the lines and files that the result's commit
+adds. The user may have written the same by themselves, so the change is only presumed applied, and screens
+report that presumption.
 """
 
 import re
@@ -31,7 +32,10 @@ class _Difference(NamedTuple):
 def find_edited_copies(
     repo: pygit2.Repository, commits: Sequence[pygit2.Commit], result: str, head: str
 ) -> set[pygit2.Oid]:
-    """Return those commits of a result, given oldest first, of which a commit of `head` has the most part."""
+    """Return the ids of those `commits` of a result whose added lines are mostly in one commit of the user.
+
+    `commits` are given oldest first. `result` is the tip of the result branch, and `head` that of the user's.
+    """
     singles = (one for one in walk(repo, head, [result]) if len(one.parent_ids) == 1)
     theirs = [one for one in singles if not named_changes([one])]
     if not theirs:

@@ -1,4 +1,7 @@
-"""Reverts changes of a file: work that the user has applied, or that a job's reviewers reject."""
+"""Computes what a file would be without certain changes, to revert them or to show them as a diff.
+
+Reverts are for work that the user has already applied, or that a job's reviewers reject.
+"""
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
@@ -25,7 +28,10 @@ class OwnChange:
 
 
 def reverted(now: Version, steps: Sequence[OwnChange]) -> Version | None:
-    """Return the file without these ordered steps; None if they can't be separated from other changes."""
+    """Return the file version `now` with a job's edits, `steps`, reverted, the last one first.
+
+    Return None if that conflicts with other changes of the file.
+    """
     for step in reversed(steps):
         merged = _merge_versions(step.after, now, step.before)
         if merged is None:
@@ -35,7 +41,7 @@ def reverted(now: Version, steps: Sequence[OwnChange]) -> Version | None:
 
 
 class FileSides(NamedTuple):
-    """The two sides of a file in a diff."""
+    """The old and the new version of a file, as a diff of one job's work shows them."""
 
     before: Version
     after: Version
@@ -44,7 +50,10 @@ class FileSides(NamedTuple):
 
 
 def sides_of(versions: Sequence[SeenFile], own: set[int], undone: set[int]) -> FileSides:
-    """Return a file without a job's changes, and with those of them that are not undone."""
+    """Return the two sides of a diff that shows only a job's edits of a file, and not those of others.
+
+    `own` are the numbers of the job's changes, and `undone` those of undone changes, which are not shown.
+    """
     kept = own - undone
     versions = versions[: 1 + max((i for i, file in enumerate(versions) if file.change in kept), default=0)]
     first, last = (Version(file.entry, file.content) for file in (versions[0], versions[-1]))
@@ -73,10 +82,11 @@ def _merge_versions(base: Version, ours: Version, theirs: Version) -> Version | 
 
 
 def own_steps(versions: Sequence[SeenFile], own: set[int], undone: Collection[int] = ()) -> list[OwnChange]:
-    """Return the steps in which these changes edit a file. Consecutive changes are one step.
+    """Return the edits that the `own` changes have made to a file, as pairs of versions before and after.
 
-    A step is dropped if others have reverted it. If somebody makes the same edit again later, that is their
-    own work. The `undone` changes are neither steps nor reverts.
+    Consecutive changes form one pair. A pair is dropped if another change has restored the version before it.
+    If somebody makes the same edit again later, that is their own work. The `undone` changes count neither as
+    own edits nor as such restorations.
     """
     steps: list[OwnChange] = []
     before = Version(None)

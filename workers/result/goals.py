@@ -21,14 +21,17 @@ class GoalTask(NamedTuple):
 
 @dataclass(frozen=True)
 class GoalRecord:
-    """A goal with all its tasks, the oldest first. A task that serves another one has a record of its own."""
+    """One goal with all tasks that have worked on it, the oldest first: retries, follow-ups and carries.
+
+    A task that only serves another task, such as a review, has a record of its own.
+    """
 
     goal_id: str
     tasks: Sequence[GoalTask]
 
     @cached_property
     def conversation(self) -> GoalTask:
-        """The task that holds the conversation with the goal's author."""
+        """The goal's task that has the current conversation with its agent, which a follow-up resumes."""
         holder = self.tasks[0]
         for task in self.tasks[1:]:
             state = task.state
@@ -46,7 +49,7 @@ class GoalRecord:
 
     @property
     def carrier(self) -> JobState | None:
-        """The last job that has carried the goal onto the user's branch."""
+        """The last job that has carried the goal onto a newer commit of the user's branch, if any."""
         for job, state in reversed(self.tasks):
             if state.task.carried and state.status is TaskStatus.DONE:
                 return job
@@ -54,7 +57,10 @@ class GoalRecord:
 
     @property
     def wording(self) -> tuple[bool, str, str] | None:
-        """Whether the goal asks for tests, its file and its text; None for a task that serves another."""
+        """A key by which a goal that the user has typed again is recognised: (is a test goal, file, text).
+
+        It is None if the task only serves another task, as a review does.
+        """
         job, state = self.tasks[0]
         unit = job.units.get(state.unit)
         if unit is None or state.task.task_id != next(iter(unit.authors), unit.tester):
@@ -62,7 +68,10 @@ class GoalRecord:
         return unit.is_test, unit.path, state.task.goal
 
     def has_stopped_before(self, later: JobState) -> bool:
-        """Return whether the goal's last try before a job is unfinished, and was not given up."""
+        """Return whether the goal's last attempt before the job `later` has ended without success.
+
+        A goal that the user has dropped does not count.
+        """
         tries = [task for task in self.tasks if task.job.submitted_at <= later.submitted_at]
         if not tries or tries[-1].job is later:
             return False
@@ -72,7 +81,10 @@ class GoalRecord:
         return is_over and stage is not Stage.DONE and not state.is_dropped
 
     def last_author(self, continued: Sequence[str]) -> GoalTask | None:
-        """Return the first of these tasks that belongs to an agent, and not to the git worker."""
+        """Return the first of the goal's tasks in `continued` that an agent has done, not the git worker.
+
+        `continued` are task ids, the latest first.
+        """
         authors = {
             task.state.task.task_id: task
             for task in self.tasks
@@ -96,10 +108,11 @@ def goal_records(jobs: Iterable[JobState]) -> Mapping[str, GoalRecord]:
 
 
 def in_order_of_work[Part](parts: Iterable[Part], tasks_of: Callable[[Part], Sequence[Task]]) -> list[Part]:
-    """Return the parts of one goal, which are given in the order of their jobs, in the order of their work.
+    """Sort the tasks of one goal, or groups of them, so that each comes after those on which it builds.
 
-    The two differ if jobs overlap. Suppose that job 2 lands a goal and ends. Job 1 still runs, moves the
-    result to a new workspace, and carries that goal. Then the task of job 1 is the goal's last one.
+    `parts` are given in the order of their jobs, and `tasks_of` returns the tasks of a part. The two orders
+    differ if jobs overlap. Suppose that job 2 lands a goal and ends. Job 1 still runs, moves the result to a
+    new workspace, and carries that goal. Then the task of job 1 is the goal's last one.
     """
 
     def builds_on(later: Part, earlier: Part) -> bool:
@@ -129,7 +142,7 @@ def left_workspaces(tasks: Iterable[Task]) -> set[str]:
 
 
 def repeated_goals(jobs: Iterable[JobState]) -> Mapping[str, str]:
-    """Map each goal that the user has typed again after it had stopped to the id that it first had."""
+    """Map the id of each goal that repeats an unfinished goal word for word to the first goal's id."""
     first_ids: dict[str, str] = {}
     latest: dict[tuple[bool, str, str], GoalRecord] = {}
     for task_id, goal in goal_records(jobs).items():
@@ -148,7 +161,10 @@ def latest_tasks(jobs: Iterable[JobState]) -> Mapping[str, GoalTask]:
 
 
 def authors_of_changes(jobs: Iterable[JobState]) -> Mapping[str, TaskState]:
-    """Map each task id that a change can have to its author. A tester's files belong to its unit's author."""
+    """Map each task id under which a change can land to the task of the change's author.
+
+    A change of a tester counts as that of the task whose work it tests.
+    """
     authors: dict[str, TaskState] = {}
     for job in jobs:
         for task_id, state in job.tasks.items():
@@ -159,7 +175,7 @@ def authors_of_changes(jobs: Iterable[JobState]) -> Mapping[str, TaskState]:
 
 
 def agents_of_changes(jobs: Collection[JobState]) -> Mapping[str, GoalTask]:
-    """Map each task id that a change can have to the task whose agent takes comments on that change.
+    """Map each task id under which a change can land to the task whose agent gets comments on that change.
 
     If git has carried a change, that is the agent of its goal. A person's commit belongs to no goal, even if
     an agent has adapted it.

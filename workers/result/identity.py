@@ -6,11 +6,13 @@
 4. A repository that was moved or copied with its fleet is the same repository: `moved_project`.
 5. A branch that was deleted and created again is another one. Its reflog then begins at another time.
 
-A workspace records the renames that were past when it got its ref. The first other rename away from that name
-is therefore one of its own branch, whatever the clocks show. The git worker records that as `WorkspaceMoved`,
-since reflogs expire. Until then, each reader follows the rename by itself.
+When a workspace is opened on a branch, it records which renames away from that name the reflogs already have.
+The first further one must be a rename of the workspace's own branch, whatever the clocks show. The git worker
+records that rename as `WorkspaceMoved`, since reflogs expire. Until then, each reader follows the rename by
+itself.
 
-Without a reflog, a rename looks like a deletion. The pending goals are then named, and not carried.
+Without a reflog, a rename looks like a deletion. The next job then lists the branch's pending goals for the
+user, and does not carry them.
 """
 
 import asyncio
@@ -51,7 +53,10 @@ _RESULT_BRANCH = re.compile(rb"convoy/([\w.-]+?)(?:\.\d+)?")
 
 
 class RepositoryIdentity:
-    """A repository with its worktrees and renames, as they are when they are first asked for."""
+    """Identifies a repository and its branches across worktrees, spellings of its path, and renames.
+
+    Its name and its renames are read once, when they are first needed.
+    """
 
     def __init__(self, repository: str) -> None:
         self._spelled = repository
@@ -72,7 +77,10 @@ class RepositoryIdentity:
         return self._path is not None and str(self._path.resolve()).removesuffix("/.git") != self.name
 
     def identify(self, ref: str, now: int = 0) -> BranchIdentity | None:
-        """Return the identity of the branch that has a name now. At a URL, the name is all that is known."""
+        """Return the facts by which the branch now named `ref` can be recognised after a rename or deletion.
+
+        Return None for a repository at a URL, where the name is all that is known.
+        """
         if self._path is None:
             return None
         past = tuple(rename.id for rename in self._renames_from(ref))
@@ -80,7 +88,7 @@ class RepositoryIdentity:
         return BranchIdentity(main_worktree=self.name, past_renames=past, since=now, created=created)
 
     def is_recreated(self, ref: str, identity: BranchIdentity | None) -> bool:
-        """Return whether another branch has taken the present name of the one with this identity."""
+        """Return whether the branch with this identity was deleted, and a new branch is now named `ref`."""
         if self._path is None or identity is None:
             return False
         created = read_creation_time(common_directory(self._path), _full_name(ref))
@@ -89,7 +97,10 @@ class RepositoryIdentity:
         return created not in (0, identity.created)
 
     def present_ref(self, ref: str, identity: BranchIdentity | None, commit: str) -> str:
-        """Return the present name of the branch that was called `ref`, and was at a commit."""
+        """Return the present name of a branch that was named `ref` when `identity` was recorded.
+
+        For older records without an identity, `commit`, at which the branch then was, identifies it.
+        """
         renames = self._renames_from(ref)
         if identity is not None:
             renames = [rename for rename in renames if rename.id not in identity.past_renames]
@@ -111,14 +122,21 @@ class RepositoryIdentity:
         return [*dict.fromkeys(name for name in former if name != ref), ref]
 
     def spellings(self, ref: str) -> list[tuple[str, str]]:
-        """Return the repositories and refs by which jobs may have named a branch. This worktree is last."""
+        """Return each (repository path, ref) by which a job may have named a branch, this worktree's last.
+
+        The pairs combine all worktrees with `HEAD` and with the branch's former and present names.
+        """
         paths = all_worktrees(self._path) if self._path is not None and self.is_branch(ref) else []
         names = dict.fromkeys(name for path in (*map(str, paths), self._spelled) for name in all_paths(path))
         others = [name for name in names if name != self._spelled]
         return list(product((*others, self._spelled), ("HEAD", *self.names_of(ref))))
 
     def home_of(self, ref: str) -> str:
-        """Return the repository after which the new workspaces of a ref are named."""
+        """Return the repository path from which the names of a ref's new workspaces are derived.
+
+        For a branch in a linked worktree, that is the main worktree, so all worktrees share the branch's
+        result.
+        """
         if self.is_linked_worktree and self.is_branch(ref):
             return self.name
         return self._spelled
@@ -155,7 +173,10 @@ class RepositoryIdentity:
 
 
 class BranchFinder:
-    """Finds where the branches of workspaces and jobs are now. It reads each repository once."""
+    """Follows renamed branches and removed worktrees, for workspaces and jobs that name the old ones.
+
+    It reads each repository once.
+    """
 
     def __init__(self) -> None:
         self._repositories: dict[str, RepositoryIdentity] = {}
@@ -195,7 +216,10 @@ class BranchFinder:
         return dataclasses.replace(view, base=replace(base, repository=path, ref=ref, identity=identity))
 
     def place_of(self, job: JobState, base: Base | None = None) -> tuple[str, str]:
-        """Return the worktree and the ref of a job. `base` is that of its followed workspace, if known."""
+        """Return the present worktree path and branch name of a job, after any renames.
+
+        `base` is the base of the job's workspace as `follow` returns it, if that is known.
+        """
         spec = job.spec
         assert spec is not None, "the job was submitted"
         if base is not None:
@@ -215,9 +239,10 @@ def repository_name(repository: str, identity: BranchIdentity | None = None) -> 
 
 
 def is_abandoned(view: WorkspaceView) -> bool:
-    """Return whether a followed workspace is of a deleted branch, whose name a new branch has now.
+    """Return whether a workspace's branch was deleted, and the user has created a new one with that name.
 
-    The base of a pull request is the forge's branch, which a clone can delete and check out again.
+    Pass a view from `BranchFinder.follow`. This is never true for a pull request, whose base is the forge's
+    branch: a clone can delete that and check it out again.
     """
     base = view.base
     return not view.is_for_forge and RepositoryIdentity(base.repository).is_recreated(base.ref, base.identity)
@@ -231,7 +256,10 @@ def opened_worktree_name(repository: str, ref: str) -> str:
 
 
 def last_workspaces(repo: pygit2.Repository) -> list[str]:
-    """Return the last workspace of each series that has a result branch, whatever became of its ref."""
+    """Return the name of the last workspace in each series NAME, NAME-2, … that has a `convoy/…` branch.
+
+    The repository's branches are listed, so this also finds workspaces whose own ref was deleted.
+    """
     matches = map(_RESULT_BRANCH.fullmatch, repo.raw_listall_branches())
     names = (match[1].decode() for match in matches if match)
     return list({place_of(name)[0]: name for name in sorted(names, key=place_of)}.values())
@@ -240,7 +268,11 @@ def last_workspaces(repo: pygit2.Repository) -> list[str]:
 async def series_of_ref(
     workspaces: Workspaces, repository: RepositoryIdentity, ref: str, spelled: str
 ) -> list[str]:
-    """Return the first names of all series that may have a workspace of a ref, the nearest last."""
+    """Return the NAME of each series of workspaces NAME, NAME-2, … that may hold work on the branch `ref`.
+
+    A name derives from a worktree and a branch name, so a branch can have several. That for the given
+    worktree and the present branch name comes last. `spelled` is the name that the job itself has derived.
+    """
     spellings = await asyncio.to_thread(repository.spellings, ref)
     moved: list[str] = []
     for path, name in product(dict.fromkeys(all_paths(repository.name)), repository.names_of(ref)):
@@ -250,7 +282,11 @@ async def series_of_ref(
 
 
 def redirect[Request: (JobSpec, ImportWork)](request: Request, base: Base) -> Request:
-    """Return a job or its import with the present worktree and ref of the workspace that it continues."""
+    """Update the repository and the ref in a job's spec or import, if they have moved since the last job.
+
+    `base` is that of the workspace which the job continues. Its branch may have been renamed, or its worktree
+    removed.
+    """
     if base.identity is None:
         return request
     is_renamed = _full_name(request.ref) in map(_full_name, base.identity.former_refs)
@@ -259,14 +295,17 @@ def redirect[Request: (JobSpec, ImportWork)](request: Request, base: Base) -> Re
 
 
 async def read_followed(workspaces: Workspaces, name: str) -> WorkspaceView | None:
-    """Read a workspace with its present worktree and ref; None if it is not open."""
+    """Read a workspace, following a rename of its branch or the removal of its worktree; None if not open."""
     if (view := await workspaces.view(name)) is None:
         return None
     return await asyncio.to_thread(BranchFinder().follow, view)
 
 
 async def redirect_successor(workspaces: Workspaces, job: JobState, successor: JobSpec) -> JobSpec:
-    """Return a job that continues an earlier one, with the present worktree and ref of that one's result."""
+    """Return the spec of a job that continues `job`, with the present worktree and branch of `job`'s result.
+
+    Since the earlier job, the user may have renamed the branch, or removed the worktree.
+    """
     view = await read_followed(workspaces, job.spec.workspace) if job.spec and job.imported else None
     if view is None:
         return successor

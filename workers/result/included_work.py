@@ -28,7 +28,10 @@ _BRANCH = re.compile(r"^Convoy-Branch: (.+)$", re.MULTILINE)
 
 
 def message_for(branch: str) -> str:
-    """Return the message of the uncommitted changes on a branch; empty: on a detached HEAD."""
+    """Return the message of the commit that `--include-uncommitted` makes, with a trailer for the branch.
+
+    On a detached HEAD, `branch` is empty, and there is no trailer.
+    """
     if not branch:
         return UNCOMMITTED_MESSAGE
     return f"{UNCOMMITTED_MESSAGE}\n\nConvoy-Branch: refs/heads/{branch}"
@@ -42,29 +45,31 @@ def branch_below(repo: pygit2.Repository, commit: str) -> str:
 
 
 def fork_point(repo: pygit2.Repository, base: Base) -> str:
-    """Return the commit of its ref at which a workspace began."""
+    """Return the commit of the user's branch on which a workspace began, below any uncommitted changes."""
     if base.included and (work := _included(repo, base.commit)):
         return str(work.parent_ids[0])
     return base.commit
 
 
 def pending_files(repo: pygit2.Repository, base: Base) -> frozenset[str]:
-    """Return the included files of a workspace that are still uncommitted."""
+    """Return the files that `--include-uncommitted` put below a workspace, and that are still uncommitted."""
     if (work := _included(repo, base.commit)) is None:
         return frozenset()
     return _pending_on(base, changed_paths(work))
 
 
 def has_outdated_base(repo: pygit2.Repository, base: Base) -> bool:
-    """Return whether the user has committed or discarded some of the files below a result."""
+    """Return whether the user has since committed or discarded a file that `--include-uncommitted` took."""
     work = _included(repo, base.commit) if base.included else None
     return work is not None and pending_files(repo, base) != changed_paths(work)
 
 
 def next_base(repo: pygit2.Repository, asked: Base, *, is_whole: bool) -> str:
-    """Put the included changes on the branch's tip, `asked.commit`. In a conflict, the tip's file stays.
+    """Return the base commit for a new workspace: the branch's tip with the user's uncommitted changes.
 
-    Only the files that are still uncommitted are taken, unless `is_whole`.
+    The tip is `asked.commit`, and `asked.included` is the commit that `--include-uncommitted` has made.
+    Unless `is_whole`, only those of its files are taken that are still uncommitted. In a conflict, the tip's
+    file stays.
     """
     if (work := _included(repo, asked.included)) is None:
         return asked.commit

@@ -17,7 +17,10 @@ type RunCheck = Callable[[float, Reuse], Awaitable[CommandOutcome]]
 
 
 class Control(NamedTuple):
-    """The user's branch without the result, and the other arguments of `judge_result`."""
+    """What is needed to compare a failed check of a result with the user's branch alone.
+
+    `run` runs the check on that branch. `deleted` and `has_passed` are passed on to `judge_result`.
+    """
 
     run: RunCheck
     deleted: Collection[str]
@@ -69,7 +72,10 @@ async def _compare(
 
 
 def may_be_workers_fault(checked: Checked) -> bool:
-    """Return whether a last check has failed, and no control run has passed beside it."""
+    """Return whether a job's failed last check may be due to the worker's machine, and not to the result.
+
+    That is so unless the check has passed there on the user's branch alone.
+    """
     return not checked.passed and (checked.effect is Effect.NONE or checked.is_ref_red)
 
 

@@ -15,7 +15,7 @@ from codeconvoy.workers.runtime.projection.undoes import is_undo, moves_of, reve
 
 
 class ChangeState(Enum):
-    """What a change means for the user's branch."""
+    """The state of one change of a result: applied, dropped, discarded, unpublished, conflicting or ready."""
 
     APPLIED = auto()
     DROPPED = auto()
@@ -33,7 +33,10 @@ class ChangeState(Enum):
 
 @dataclass(frozen=True)
 class ResultLedger:
-    """The changes of one workspace of a result."""
+    """Knows for each change of one workspace whether it is applied, pending or dropped.
+
+    It combines the workspace's log with what was observed in the user's git repository.
+    """
 
     view: WorkspaceView
     changes: Sequence[Change]
@@ -61,7 +64,11 @@ class ResultLedger:
         return change.number in self.applied or change.commit in self.applied.commits
 
     def kept_paths(self, change: Change) -> frozenset[str]:
-        """Return the files in which a change is still wanted. A revert is wanted only for applied work."""
+        """Return those files of a change whose edits the user has not dropped, and nothing has reverted.
+
+        For a change that is itself a revert, return only the files in which it reverts applied work. For a
+        person's commit, return the files that the person has edited on the result branch.
+        """
         if change.commit:
             return self.merges.added.get(change.number, frozenset())
         choices = self.view.choices
@@ -87,30 +94,33 @@ class ResultLedger:
 
     @cached_property
     def unsettled(self) -> Sequence[Change]:
-        """The changes that the user has dropped or restored, and for which the files do not show that yet."""
+        """The changes that the user has dropped or restored, if the workspace's files don't show it yet."""
         numbers = {*self.view.choices.dropped, *self.view.choices.restored}
         chosen = (change for change in self.changes[self.replaced :] if change.number in numbers)
         return [one for one in chosen if self.kept_paths(one) != self._left_by(one, self.reverts_of(one))]
 
     @cached_property
     def open_drops(self) -> Sequence[Change]:
-        """The changes that the user has dropped, and that the files still have."""
+        """The changes that the user has dropped, but whose edits are still in the workspace's files."""
         return [change for change in self.unsettled if not self.kept_paths(change)]
 
     @cached_property
     def replaced(self) -> int:
-        """The last change that a published reset has taken out of the branch."""
+        """The number of the last change before the latest published reset of the workspace; 0 if none.
+
+        The changes up to that number live on only in the copies that were carried after the reset.
+        """
         return taken_out(self.changes[: self.published])
 
     @cached_property
     def postponed(self) -> Sequence[Change]:
-        """The pending changes that precede those which the user wants first."""
+        """The pending changes that must move back, because the user wants to apply a later goal first."""
         first = {one.number for one in self.pending}.intersection(self.view.choices.first)
         last = max(first, default=0)
         return [one for one in self.pending if one.number < last and one.number not in first]
 
     def last_dropped(self, changes: Sequence[Change]) -> list[Change]:
-        """Return those of a goal's changes that went with the user's latest drop."""
+        """Return those of a goal's `changes` that the user's latest drop of that goal has removed."""
         if asked := [change for change in changes if change in self.unsettled]:
             return asked
         dropped_by = {
@@ -124,7 +134,7 @@ class ResultLedger:
         return [change for change in changes if dropped_by.get(change.number) == latest]
 
     def reverts_of(self, change: Change) -> Sequence[Change]:
-        """Return the changes that take one back: for the user, or for reviewers who have rejected it."""
+        """Return the later changes that revert `change`: a user's undo, or a rejection by reviewers."""
         return self._reverts.get(change.number, ())
 
     @cached_property
@@ -133,7 +143,10 @@ class ResultLedger:
 
     @property
     def applied_paths(self) -> set[str]:
-        """The files that still have applied edits, which the user's own version has not displaced."""
+        """The files in which the workspace still has edits that the user has already applied.
+
+        A file is left out if the workspace has replaced it with the user's own version since.
+        """
         return {
             path
             for change in filter(self.is_applied, self.changes[taken_out(self.changes) :])
@@ -154,7 +167,7 @@ class ResultLedger:
 
     @property
     def published(self) -> int:
-        """The last change that was published."""
+        """The number of the last change that was written to the result branch; 0 if none was."""
         return self.view.published.change if self.view.published else 0
 
     @cached_property

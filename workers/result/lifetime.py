@@ -1,6 +1,7 @@
-"""Decides whether a job continues a workspace. A workspace lives as long as a pull request would.
+"""Decides whether a job continues a workspace, or needs a new one.
 
-Each rule returns the reason against continuing, in words for the user, or an empty string.
+Like a pull request, a workspace ends when it is merged or its branch is deleted. Each rule returns the reason
+against continuing, in words for the user, or an empty string.
 """
 
 import pygit2
@@ -26,7 +27,9 @@ def why_outdated(
     may_conflict: bool = False,
     upstream: str = "",
 ) -> str:
-    """Return why the ref can't be merged into a workspace.
+    """Return why the user's branch can't be merged into a workspace; empty if it can.
+
+    The branch may conflict with the result, or may have lost a commit on which the workspace builds.
 
     Args:
         repo: the workspace's repository.
@@ -46,10 +49,10 @@ def why_outdated(
 
 
 def why_unfit(base: Base, asked: Base) -> str:
-    """Return why a job's commands don't fit a workspace.
+    """Return why a job's check, `prepare` or directory (`asked`) differ from a workspace's; else empty.
 
-    A job without a check may join a workspace with one. Its agents are then held to that check, which needs
-    the same preparation and directory.
+    A job without a check may join a workspace with one. Its agents must then pass that check, which needs the
+    same `prepare` and directory.
     """
     if asked.check and not is_same_check(asked.check, base.check):
         return f"the check differs from that of {base.branch}"
@@ -82,9 +85,11 @@ def why_not_pending(ledger: ResultLedger, tip: str | None, ref: str) -> str:
 
 
 def why_surplus(ledger: ResultLedger, *, is_update: bool) -> str:
-    """Return why a workspace holds more than the user's commits and the pending goals.
+    """Return why a workspace must be rebuilt from the user's commits and the pending goals; else empty.
 
-    Undone work is only in its history, which `convoy apply` leaves out. So only an update removes that.
+    For example, its files still have a dropped goal, or the user has applied a part of it. Work that was
+    undone is only in the result branch's history, which `convoy apply` leaves out. So only an update
+    (`is_update`) rebuilds the workspace for that.
     """
     base = ledger.view.base
     if ledger.unsettled:

@@ -31,7 +31,7 @@ from codeconvoy.workers.result.passes import conditions_of
 
 
 class CheckOrigin(Enum):
-    """Why a merge has a check."""
+    """Where a check that must pass before a merge comes from: a job of the result, or a convoy.toml."""
 
     LATEST_JOB = auto()
     EARLIER_JOB = auto()
@@ -77,7 +77,7 @@ class MergeChecks:
 
 
 class ResultSettings(NamedTuple):
-    """The settings that a branch has for one result."""
+    """The check settings that the convoy.toml files of the user's branch give the jobs of one result."""
 
     choice: SettingsChoice
     folders: dict[str, JobSpec | BadInput]
@@ -93,7 +93,10 @@ def read_result_settings(
     neighbours: Iterable[JobState],
     origins: Iterable[JobState],
 ) -> ResultSettings:
-    """Return the settings for the work of `job` and the `origins`. Its workspace's jobs are `neighbours`.
+    """Read from the user's convoy.toml `files` the checks that a result must pass before it is merged.
+
+    `job` is the result's latest job, and `origins` are the jobs whose goals it holds. If `job` has no check,
+    it gets that of its workspace, whose base is `base` and whose jobs are `neighbours`.
 
     Raises:
         BadInput: the convoy.toml of one of these jobs is invalid.
@@ -112,9 +115,10 @@ def read_result_settings(
 def select_merge_checks(
     repo: pygit2.Repository, head: str, merged: str, parts: Sequence[ResultSettings] = ()
 ) -> MergeChecks:
-    """Return the checks of a merge that gives the branch at `head` the files of the commit `merged`.
+    """Return the checks to run before the branch at `head` gets the files of the commit `merged`.
 
-    `parts` are the results that it brings. Without any, only the checks that it writes are selected.
+    `parts` has the settings of each result that the merge brings. If it is empty, only those checks are
+    selected that the merge itself writes into a convoy.toml.
     """
     selected = MergeChecks()
     for check in _list_job_checks(parts):

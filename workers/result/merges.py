@@ -1,4 +1,4 @@
-"""Reads from git what the commits that a workspace has taken in mean for its own changes."""
+"""Reads from git which files people have edited on a result branch, so that their edits are carried too."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -16,7 +16,7 @@ _RESTORATION = "restore-"
 
 @dataclass(frozen=True, slots=True)
 class Merges:
-    """The effects of people's commits in a workspace."""
+    """The files that people's commits have edited or replaced in a workspace, for carrying its changes."""
 
     added: Mapping[int, frozenset[str]] = field(default_factory=dict)
     """The files that people have edited on the result branch and not on their own, by change."""
@@ -51,7 +51,10 @@ def is_restoration(task_id: str) -> bool:
 
 
 def is_displacement(workspace: str, change: Change) -> bool:
-    """Return whether a change has set single files to the user's version, as only old logs have it."""
+    """Return whether a change has replaced conflicting files with the user's version, dropping goals' edits.
+
+    Only logs that earlier versions have written contain such changes.
+    """
     if is_restoration(change.task_id):
         return True
     return bool(change.commit) and change.task_id == ids.derived("displace", workspace, change.commit)

@@ -26,7 +26,7 @@ _REFLOG_ENTRIES = 100
 
 
 class Reflogs:
-    """The reflogs of a repository, as they are when they are first asked for."""
+    """Reads a repository's reflogs, each only once: former tips of branches and `HEAD`, and squashes."""
 
     def __init__(self, repo: pygit2.Repository) -> None:
         self._own = Path(repo.path)
@@ -49,7 +49,7 @@ class Reflogs:
 
 
 class ResultBranch(NamedTuple):
-    """A workspace's result, on the log and in git."""
+    """The input of `observe`: a workspace's result branch, its last publication, and the user's reflogs."""
 
     workspace: str
     base: str
@@ -91,7 +91,10 @@ class ResultBranch(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class GitObservation:
-    """A result beside one commit of the user's branch. The defaults mean that git was not asked."""
+    """What git shows of a result, compared with the user's branch: which changes are applied or conflict.
+
+    The default values mean that git was not consulted.
+    """
 
     applied: AppliedChanges = NOTHING_APPLIED
     """The recorded changes, and those that the user's branch has received since."""
@@ -110,7 +113,7 @@ class GitObservation:
 
 
 def observe(repo: pygit2.Repository, result: ResultBranch, head: str) -> GitObservation:
-    """Compare a result with a commit of the user's branch."""
+    """Return which changes of a result the user's branch at `head` has received, and which conflict."""
     tip = result.tip
     if not result.change:
         return GitObservation(result.applied)
@@ -154,7 +157,10 @@ def _presumed_changes(
 def returning_paths(
     repo: pygit2.Repository, result: ResultBranch, head: str, paths: Iterable[str]
 ) -> list[str]:
-    """Return the files in which a plain merge of the result would bring more than its pending changes."""
+    """Return those `paths` in which a plain `git merge` of a result would bring back applied work.
+
+    That happens if the user has cherry-picked a goal onto `head`, and has then removed its edits again.
+    """
     tip = result.tip or result.published
     if tip not in repo:
         return []

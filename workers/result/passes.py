@@ -28,10 +28,10 @@ def inherits_pass(earlier: WorkspaceView, work: ImportWork) -> bool:
 def awaits_verdict(
     view: WorkspaceView, changes: Sequence[Change], work: ImportWork, *, has_check: bool
 ) -> bool:
-    """Return whether a job has to check the kept work with the ref.
+    """Return whether a job must run the check on a workspace's earlier goals, even if it changes nothing.
 
-    An update always does. Other jobs do if the work has passed, and only commits of the ref have come since.
-    After its own work, each job also checks what has landed warm.
+    An update always must. Another job must if these goals have passed, and only commits of the user's branch
+    have been merged since. After its own work, each job also checks a head that has passed only with caches.
     """
     if all(change.commit for change in changes):
         return False
@@ -47,7 +47,10 @@ def awaits_verdict(
 
 
 def passed_commits(view: WorkspaceView | None, jobs: Iterable[JobState], spec: JobSpec) -> set[str]:
-    """Return the commits that have passed with these settings: in a last check, or freshly in the gate."""
+    """Return the commits of a result branch that have passed the check with the settings of `spec`.
+
+    A job's last check counts, and so does a run from scratch at the gate.
+    """
     wanted = conditions_of(spec.check, spec)
     commits = {
         job.published.checked_commit

@@ -1,11 +1,12 @@
-"""The rules by which a workspace whose branch only grows moves to a new base. Pure.
+"""The rules for moving a workspace to a new base without rewriting its result branch. Pure.
 
 A pull request, a named branch and a named workspace can't be replaced by a new workspace. If their work
 conflicts with the base, or fails the check with it, it is carried within the workspace:
 
-1. A *reset* is a change that sets the files to the base alone. Each pending goal and each commit of people
-   is then lacking, whole, and the gate's control run is the base.
-2. They are carried like the changes of a replaced workspace. Each lands as a *copy* of its original.
+1. A *reset* is a change that sets the files to the base alone. The workspace then lacks every pending goal
+   and every commit that people have added, and the gate compares failures with that base.
+2. These goals and commits are carried like the changes of a replaced workspace. Each lands as a *copy* of its
+   original.
 3. The reset is *open* until it is published. The branch stays as it is while any work is lacking.
 4. The reset and its copies are published as one merge commit. From then on, only the copies count.
 
@@ -29,7 +30,7 @@ _RESET = "reset-"
 
 
 def reset_id(import_id: str, commit: str, snapshot: int) -> str:
-    """Return the task id of the reset that an import makes on a snapshot."""
+    """Return the task id of the change by which an import resets a workspace from `snapshot` to `commit`."""
     return _RESET + ids.derived("reset", import_id, commit, snapshot)
 
 
@@ -38,7 +39,11 @@ def is_reset(change: Change) -> bool:
 
 
 def is_rewind(change: Change) -> bool:
-    """Return whether a reset has not reached a base, so that another one has to follow."""
+    """Return whether a change is a reset that only sets the files back, so that another reset must follow.
+
+    An ordinary reset leads to a new base. A rewind leads to the result branch, for example, so that a
+    person's push can land on the files that the person has seen.
+    """
     return is_reset(change) and not change.taken_from
 
 
@@ -47,13 +52,17 @@ def last_reset(changes: Sequence[Change]) -> Change | None:
 
 
 def taken_out(changes: Sequence[Change]) -> int:
-    """Return the number of the last change that a reset has taken out; 0 if there was none."""
+    """Return the number of the last change before the workspace's latest reset; 0 if there was no reset."""
     reset = last_reset(changes)
     return reset.snapshot if reset else 0
 
 
 def underlying_changes(base: Base, changes: Sequence[Change]) -> set[int]:
-    """Return the numbers of the changes that have turned underlying commits into work on the branch."""
+    """Return the numbers of the changes that hold commits below a pull request, which its base branch lacks.
+
+    An example is a feature branch on which the work began. If its commits conflict in an update, they land as
+    if a person had pushed them to the result branch.
+    """
     bases = former_bases(base, changes)
     return {one.number for one in changes if one.taken_from == base.branch and one.commit in bases}
 
@@ -71,10 +80,11 @@ def is_part_of_update(change: Change, copies: Container[int]) -> bool:
 def split_at_updates(
     changes: Sequence[Change], copies: Container[int], base_ref: str | None
 ) -> Iterator[tuple[Change | None, Sequence[Change]]]:
-    """Yield each update with the changes that share its commit, and None with the changes in between.
+    """Split changes for publishing: those of one update share a git commit, and others get one each.
 
-    An update is a reset, or a merge of a pull request's `base_ref` that directly follows other merges.
-    New work keeps a commit of its own, also if it has landed between two copies.
+    Yield (the update's change, all changes of its commit) for an update, and (None, changes) in between. An
+    update is a reset with the `copies` that were carried after it, or a merge of a pull request's `base_ref`
+    that directly follows other merges. New work keeps a commit of its own, even between two copies.
     """
     between: list[Change] = []
     for _, group in groupby(changes, lambda change: is_part_of_update(change, copies)):

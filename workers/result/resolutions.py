@@ -19,7 +19,10 @@ from codeconvoy.workers.result.resets import taken_out
 
 @dataclass(frozen=True, slots=True)
 class Resolution:
-    """A person's version of a result. The defaults mean that there is none."""
+    """A commit in which a person has resolved the conflicts between a result and the user's branch in git.
+
+    The default values mean that there is no such commit.
+    """
 
     commit: str = ""
     onto: str = ""
@@ -37,7 +40,10 @@ class Resolution:
 
 
 def read_resolution(repo: pygit2.Repository, lineage: Lineage, tip: str, heads: Sequence[str]) -> Resolution:
-    """Return the last resolution in a result branch. `heads` are present and former tips of the user's."""
+    """Find the last point at which a person has rebased a result branch, or merged into it with edits.
+
+    `tip` is the tip of the result branch. `heads` are the present and former tips of the user's branch.
+    """
     if not tip or tip not in repo:
         return Resolution()
     hidden = [head for head in (lineage.base, *heads) if head in repo]

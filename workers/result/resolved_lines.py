@@ -10,14 +10,17 @@ from codeconvoy.workers.merge.sides import Sides
 
 
 class TextEdit(NamedTuple):
-    """Two versions of a file."""
+    """The content of a file before and after an edit."""
 
     before: bytes
     after: bytes
 
 
 def is_plain_merge(resolved: TextEdit, edits: Iterable[TextEdit]) -> bool:
-    """Return whether git comes to the same file without a person."""
+    """Return whether merging the goals' `edits` one by one gives the file that a person has `resolved`.
+
+    `resolved.before` is the file on the user's branch, and `resolved.after` is the person's version.
+    """
     text = resolved.before
     for edit in edits:
         if (merged := merge_text(Sides(edit.before, text, edit.after))) is None:
@@ -27,9 +30,10 @@ def is_plain_merge(resolved: TextEdit, edits: Iterable[TextEdit]) -> bool:
 
 
 def share_of(numbers: Collection[int], resolved: TextEdit, edits: Mapping[int, TextEdit]) -> bytes:
-    """Return the user's version of a file with those resolved lines that belong to some changes.
+    """Return the user's file with only those lines of a person's resolution that the changes `numbers` own.
 
-    Lines belong to the first of `edits` that has touched them, or else to the first of all.
+    `resolved` leads from the user's version to the person's, and `edits` has each change's original edit. A
+    resolved hunk belongs to the first of `edits` that has touched its lines, or else to the first of all.
     """
     lines, resolved_lines = (BytesIO(text).readlines() for text in resolved)
     for (old, new), owners in reversed(_hunks_with_owners(resolved, edits)):
@@ -39,7 +43,11 @@ def share_of(numbers: Collection[int], resolved: TextEdit, edits: Mapping[int, T
 
 
 def is_separable(numbers: Collection[int], resolved: TextEdit, edits: Mapping[int, TextEdit]) -> bool:
-    """Return whether git would have merged a file alike, or these changes share no lines with the others."""
+    """Return whether the changes `numbers` can be undone by themselves in a file that a person has resolved.
+
+    They can if git would have merged the file in the same way, or if they share no resolved hunk with the
+    other `edits`.
+    """
     if is_plain_merge(resolved, edits.values()):
         return True
     shares = ({owner in numbers for owner in owners} for _, owners in _hunks_with_owners(resolved, edits))

@@ -28,14 +28,14 @@ class ResolvedSquash(NamedTuple):
 
 
 def reflog_messages(commits: Sequence[pygit2.Commit]) -> Iterator[str]:
-    """Yield the entries that record the start of a squash."""
+    """Yield the reflog messages in which `convoy apply` notes the commits of a squash with conflicts."""
     for first in range(0, len(commits), _COMMITS_PER_ENTRY):
         named = " ".join(str(commit.id) for commit in commits[first : first + _COMMITS_PER_ENTRY])
         yield f"{_ACTION}: {named}"
 
 
 def read_squashes(common_directory: Path) -> Iterator[ResolvedSquash]:
-    """Yield the resolved squashes of all worktrees."""
+    """Yield each squash that `convoy apply` began and the user then committed, by all worktrees' reflogs."""
     for directory in (common_directory, *sorted(common_directory.glob("worktrees/*"))):
         squashed: list[str] = []
         for entry in read_reflog(directory, "HEAD", containing=_ACTION):

@@ -44,7 +44,10 @@ def find_taken_back(ledger: ResultLedger, own: Sequence[Change], repo: pygit2.Re
 
 
 def leaves_nothing(ledger: ResultLedger, own: Sequence[Change], taken_back: set[str]) -> bool:
-    """Return whether a goal has taken back the edits in each of its files."""
+    """Return whether a goal has nothing to apply, since its `own` changes cancel out in all their files.
+
+    `taken_back` is the result of `find_taken_back`.
+    """
     return bool(taken_back) and all(ledger.kept_paths(change) <= taken_back for change in own)
 
 

@@ -1,6 +1,7 @@
-"""There is one verdict: a result is compared with the user's branch as the gate compares a change. Pure.
+"""Decides whether a result makes the check of the user's branch worse, by the gate's rules. Pure.
 
-`convoy apply` and the checks of an update both ask here. The branch alone is the control run.
+The check runs on the branch merged with the result and, as the control run, on the branch alone. `convoy
+apply` and the checks of an update both use this module, so they come to the same verdict.
 """
 
 from collections.abc import Collection, Sequence
@@ -17,7 +18,7 @@ from codeconvoy.workers.checks.runs.outcome import CommandOutcome
 
 
 class ResultRun(NamedTuple):
-    """A run of the whole check on the user's branch."""
+    """One run of the whole check on the user's branch, either merged with the result or without it."""
 
     outcome: CommandOutcome
     has_result: bool
@@ -101,7 +102,10 @@ def _name_broken(outcome: CommandOutcome, control: CommandOutcome, regressions: 
 
 
 def with_error(cause: str, outcome: CommandOutcome, known: Collection[str] = ()) -> str:
-    """Put the first error before a cause that only names tests. Those that are `known` don't count."""
+    """Prefix a one-line `cause`, which may only name failed tests, with the first test's error message.
+
+    Tests in `known` are skipped, and an error that `cause` already contains is not repeated.
+    """
     errors = (one.error for one in outcome.failures if one.error and str(one.test) not in known)
     error = next(errors, "")
     if error.rstrip(".") in cause:

@@ -1,7 +1,7 @@
 """Decides whether a change is to blame for a failure. The gate, results, hooks and testers use it.
 
-Blame needs a failure with the change before and after a pass without it. Neither one flaky run nor one
-outage, however long, can cause all three.
+Blame takes three runs: a failure with the change, a pass without it, and another failure with it. Neither one
+flaky run nor one outage, however long, can cause all three.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -30,7 +30,7 @@ class Observation(Enum):
 
 
 class Blame(Enum):
-    """The conclusion from the runs so far, or the run that it needs."""
+    """Whether a change is to blame for a failure, or which run is needed next to decide that."""
 
     RUN_WITH = auto()
     RUN_WITHOUT = auto()
@@ -42,7 +42,10 @@ class Blame(Enum):
 
 
 def assign_blame(history: Sequence[Observation]) -> Blame:
-    """Judge some runs, the oldest first."""
+    """Decide from the runs with and without a change whether it is to blame, or which run is needed next.
+
+    `history` has the oldest run first.
+    """
     if not history:
         return Blame.RUN_WITH
     *earlier, latest = history
@@ -108,7 +111,11 @@ def latest_failures[Run: CommandOutcome](runs: Sequence[Run]) -> list[Run]:
 
 
 def judge_head(verdicts: Sequence[CommandOutcome], *, is_flaky: bool) -> bool | None:
-    """Return whether the head is green; None if that takes another run. A pass overrules earlier failures."""
+    """Return whether a snapshot is green, given its full check runs; None if that takes another run.
+
+    It is green if the latest run has passed. It is red after `FAILURES` failed runs in a row, or after
+    `FLAKY_FAILURES` if the check has been flaky.
+    """
     if verdicts and verdicts[-1].has_passed:
         return True
     if len(latest_failures(verdicts)) < (FLAKY_FAILURES if is_flaky else FAILURES):

@@ -1,6 +1,6 @@
 """The settings with which a project's check and tests run, as one value.
 
-The records keep these fields apart: a task has some, its work has others, and a gate has a copy of its own.
+In Kafka's records these fields are spread over a `Task`, its work and `GateSettings`.
 """
 
 import posixpath
@@ -67,10 +67,9 @@ class CheckSetup:
 
 
 def check_reporting(check: ProjectCheck, report: str, recheck: str, directory: str) -> None:
-    """Check a job's `check`, `check_report` and `recheck`.
+    """Validate a job's settings `check`, `check_report` and `recheck`.
 
-    Raises:
-        BadInput: one lacks what it builds on, or the report is not a file in the repository.
+    Raises: BadInput: a setting needs another one that is missing, or the report's path leaves the repository.
     """
     if any(_BARE_NO_BREAK_SPACE.match(command) for command in check_commands(check).values()):
         remedy = "Replace it with a plain one, or put it in quotes"

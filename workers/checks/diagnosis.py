@@ -40,10 +40,11 @@ class Diagnosis:
 def diagnose_check(
     command: str, exit_code: int, output: str, packages: Iterable[str] = (), *, is_prepared: bool = True
 ) -> Diagnosis:
-    """Explain a failed check, and decide whether it has started at all.
+    """Return the cause of a failed check and a remedy, and guess whether the check has started at all.
 
-    A missing program must be in the command, and a missing module among the project's declared `packages`.
-    Anything else may be the job's to write. So may a file of a package that `prepare` has installed.
+    A missing program means that the check can't start only if the command names it, and a missing module only
+    if it is among the project's declared `packages`. Anything else that is missing may be what the job is to
+    write. After `prepare` has run, so may a missing file within a declared package.
     """
     words = re.findall(r"[\w./@+-]+", command)
     quoted = [f"'{name}{end}" for name in packages for end in ("'" if is_prepared else "'/")]
@@ -64,7 +65,10 @@ def declared_packages(paths: Iterable[str], read: Callable[[str], bytes]) -> set
 
 
 def remedy_for_prepare(command: str, output: str) -> str:
-    """Return the remedy for a failed `prepare`, which differs from a check in having a network."""
+    """Return advice for the user on a failed `prepare`, from its output.
+
+    The advice differs from that for a check in network errors, since `prepare` has a network.
+    """
     remedy = diagnose_check(command, 1, output).remedy
     if remedy == NETWORK_REMEDY:
         return MIRROR_REMEDY

@@ -1,11 +1,14 @@
-"""Moves a task before its change is blamed for a tool that only this worker may lack."""
+"""Hands a task to another worker before its change is blamed, if this worker may only lack a tool."""
 
 from codeconvoy.workers.failure_owner import FailureOwner, owner_of_command
 from codeconvoy.workers.machine.relocation import SelfTest, current_relocation, suspect_worker
 
 
 def suspect_tools(step: str, reason: str, self_test: SelfTest | None = None, *, is_unstarted: bool) -> None:
-    """Call `suspect_worker` for a failed command, if another worker may do better.
+    """Hand the task to another worker if its command may have failed only because this worker lacks a tool.
+
+    That is suspected if the command could not start (`is_unstarted`), or if another worker has programs that
+    this one lacks. `suspect_worker` then decides. Otherwise this returns, and the failure counts.
 
     Raises:
         Relocated: another worker gets the task.

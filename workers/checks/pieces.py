@@ -1,6 +1,8 @@
 """Runs one command of a check in pieces, on the idle cores of this machine and on other runners.
 
-A piece is the command, or one shard of it, on one exact tree.
+A piece is the command, or one shard of it, on one exact tree. A *place* is enough idle cores for one piece. A
+command is *needed* unless it is one of the gate's optional runs. In a *search*, the gate only looks for a
+first sign of failure, and confirms that by a later run.
 
 1. A piece takes an idle place here, or else on another runner. If there is none, it waits. But one piece of
    a needed command always runs here, as any command would, so a single runner works through all of them.
@@ -49,7 +51,7 @@ type RunHere = Callable[[Shard, CommandLog, bool], Awaitable[CommandOutcome]]
 
 @dataclass(eq=False, repr=False, kw_only=True)
 class Pieces:
-    """The pieces of one run of one command."""
+    """Runs one command of a check once: splits it into shards, and runs each here or on another runner."""
 
     command: CheckCommand
     tree: SnapshotTree
@@ -78,7 +80,10 @@ class Pieces:
     """Is closed when the command ends."""
 
     async def run(self) -> dict[Shard, CommandOutcome]:
-        """Return the outcome of each shard. Some are missing only if a piece of the run has failed."""
+        """Run all shards of the command, and return the outcome of each.
+
+        Shards are missing from the result only if another piece of the same check run has failed.
+        """
         spread = self.spread
         async with self._stack as stack:
             if spread.runners is not None:

@@ -26,7 +26,7 @@ class Regressions:
 def regressions_of(
     run: CommandOutcome, control: CommandOutcome, deleted: Collection[str], *, may_reveal: bool
 ) -> Regressions:
-    """Compare the reports of a run with a change and of one without it."""
+    """Return the tests that `run`, with a change, has broken, compared with `control`, without it."""
     if run.junit is None:
         return Regressions()
     on_head = None if control.has_passed else control.junit
@@ -36,7 +36,7 @@ def regressions_of(
 def find_regressions(
     head: JunitReport | None, report: JunitReport, deleted: Collection[str], *, may_reveal: bool
 ) -> Regressions:
-    """Return what is worse with a change than on the head.
+    """Return the tests that a change breaks: those that newly fail, and those that no longer run.
 
     Args:
         head: the report of the head's failed run; None if it is green.

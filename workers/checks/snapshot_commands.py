@@ -69,11 +69,11 @@ class SharedPrepare:
 
     @property
     def name(self) -> str:
-        """The name of the result; empty if there is none."""
+        """The name of the cache directory with the files that `prepare` installed; empty if there is none."""
         return _name_of(self._result) if isinstance(self._result, Prepared) else ""
 
     async def get(self, commands: SnapshotCommands, tree: SnapshotTree) -> Prepared | None:
-        """Return or raise what `SnapshotCommands.prepare` does."""
+        """Run `prepare` at the first call, and give its result, or raise its error, at every later call."""
         async with self._lock:
             if self._result is None:
                 try:
@@ -86,7 +86,7 @@ class SharedPrepare:
 
 
 class CheckPart(NamedTuple):
-    """Marks a command as a part of the check, whose passes are remembered."""
+    """Identifies a command as one of a check's commands, so that its passes are stored and may be reused."""
 
     name: str
     """The name of the command; empty if it is the whole check."""
@@ -98,7 +98,10 @@ class CheckPart(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SnapshotCommands:
-    """Runs each command in a sandbox of its own, without a network."""
+    """Runs a job's `prepare`, and then its checks and tests, each on a fresh copy of a snapshot.
+
+    Each check or test gets a sandbox of its own, without a network.
+    """
 
     preparations: Preparations
     setup: CheckSetup = field(default_factory=CheckSetup)
@@ -160,11 +163,14 @@ class SnapshotCommands:
             raise
 
     def without_downloads(self) -> Self:
-        """Return the commands for a control run, whose `prepare` needs the package index."""
+        """Return a copy whose `prepare` runs from scratch and downloads everything again.
+
+        Such a run shows whether the package index is down.
+        """
         return replace(self, is_fresh=True, reuses_downloads=False)
 
     async def check_index(self, tree: SnapshotTree) -> None:
-        """Run `prepare` as the control for another command's downloads. Raise `Outage` if it shows one."""
+        """Run `prepare` without earlier downloads, and raise `Outage` if the package index is down."""
         with suppress(AgentError):
             await self.without_downloads().prepare(tree)
 
@@ -179,9 +185,10 @@ class SnapshotCommands:
         return False
 
     async def find_needed_upload(self, tree: SnapshotTree) -> str:
-        """Return the refusal at which `prepare` would fail with any edit, such as that of a POST; or "".
+        """Return a request, such as a POST, that `prepare` needs and would be refused with an agent's edits.
 
-        The proxy can't read the requests of a run that has the web, so `prepare` runs again without it.
+        With such edits `prepare` may only download. The proxy can't read the requests of a run that has the
+        whole web, so `prepare` runs again under that restriction. Return "" if no such request makes it fail.
         """
         setup = self.setup
         runs_with_edits = setup.fresh_check or not setup.prepare_inputs
@@ -291,13 +298,16 @@ class SnapshotCommands:
             return outcome
 
     def for_self_test(self) -> SnapshotCommands:
-        """Return the same commands without their job, which may have ended."""
+        """Return a copy with which a worker can later test itself, after the job may have ended.
+
+        The copy has no job, no callbacks and a log of its own, and runs only on this machine.
+        """
         return SnapshotCommands(
             self.preparations, self.setup, CommandLog(), is_fresh=self.is_fresh, trust=self.trust
         )
 
     def passes_of(self, command: str, name: str, tree: SnapshotTree) -> CommandPasses:
-        """Return the remembered passes of a check's command. This blocks."""
+        """Return the on-disk store of a check command's passes and durations for a tree. This blocks."""
         setup = self.setup
         machine = self.preparations.key(setup.prepare, tree, setup.directory)
         key = digest(machine, command, bool(name), setup.check_report, msgspec.to_builtins(setup.services))

@@ -1,4 +1,4 @@
-"""The terms on which a check is spread over cores and runners, and the interface of the other runners."""
+"""The types with which a check is split into shards, and run on idle cores and on other runners."""
 
 from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager
@@ -35,13 +35,16 @@ class CheckCommand:
 
     @property
     def key(self) -> str:
-        """Identifies the command among those of all folders."""
+        """The command's directory and name, which identify it among the checks of all directories."""
         return f"{self.setup.directory}:{self.name}"
 
 
 @dataclass(frozen=True, slots=True)
 class Split:
-    """How a run was split. A run that repeats it gives each test the same neighbours."""
+    """Into how many shards each command of a check run was split, and which shards failed.
+
+    A later run with the same numbers runs each test together with the same other tests.
+    """
 
     counts: Mapping[str, int] = field(default_factory=dict)
     """The number of shards, by `CheckCommand.key`."""
@@ -58,12 +61,12 @@ class NoOutcome(Enum):
 
 
 class SentCommand(Protocol):
-    """A command on one tree, whose shards other runners can run."""
+    """A handle for running the shards of one check command, on one tree, on other runners."""
 
     async def run(
         self, runner: str, shard: Shard, log: CommandLog, seconds: float | None
     ) -> CommandOutcome | NoOutcome:
-        """Run one shard, which is late after `seconds`. Cancelling this stops it."""
+        """Run one shard on another runner, and give it up as lost after `seconds`. Cancelling stops it."""
         ...
 
     def has_passed_on(self, runner: str) -> bool:
@@ -71,12 +74,12 @@ class SentCommand(Protocol):
         ...
 
     def note_pass(self, shard: Shard) -> None:
-        """Note a pass on this runner. It counts against another runner on which the same piece has failed."""
+        """Note that a shard has passed. If it has failed on another runner, that runner gets a fault."""
         ...
 
 
 class OtherRunners(Protocol):
-    """The other runners of a pool, as one workspace may use them."""
+    """The other runners of a pool, to which the checks of one workspace can send shards."""
 
     @property
     def own_name(self) -> str:
@@ -84,13 +87,16 @@ class OtherRunners(Protocol):
         ...
 
     async def list_rooms(self) -> Mapping[str, RunnerRoom]:
-        """Return the load of each runner by its name; nothing if that can't be read."""
+        """Return the idle cores and the load of each other runner, by name; nothing if Redis is down."""
         ...
 
     def sending(
         self, command: CheckCommand, tree: SnapshotTree, cost: Cost | None
     ) -> AbstractAsyncContextManager[SentCommand | None]:
-        """Yield None if no other runner could read this tree."""
+        """Return a context manager that yields a `SentCommand`, with which other runners run `command`.
+
+        It yields None if no other runner could read this tree.
+        """
         ...
 
 
@@ -113,7 +119,10 @@ class Spread:
     """A piece has failed only on another runner."""
 
     def note_outcome(self, key: str, shard: Shard, outcome: CommandOutcome, run_seconds: float) -> None:
-        """Note the outcome of a piece that counts."""
+        """Note how a shard of the command `key` has ended. A failed one is added to `split.failed`.
+
+        If `is_search` is set, the first failure also sets the time at which the other shards are stopped.
+        """
         if outcome.has_passed:
             return
         self.split = Split(self.split.counts, self.split.failed | {(key, shard)})

@@ -1,10 +1,10 @@
-"""Derives from measured durations which runs are worth their time, and when one is overdue. Pure.
+"""Derives the gate's waiting times and time limits from how long a check usually takes. Pure.
 
-No limit can tell a hang from a test that is meant to be slow. So an overdue run is not a failure: the change
-gets the whole time limit if it still printed output, or if its agent keeps it.
+No limit can tell a hang from a test that is meant to be slow. So a run that is stopped as overdue is not a
+failure: the change gets the whole time limit if the run still printed output, or if its agent keeps it.
 
-Most changes pass, so only quick commands run after a turn. The gate searches with warm runs if they take less
-than half of a run from scratch.
+Most changes pass, so only quick commands of the check run after an agent's turn. The gate searches for a
+culprit by runs with caches if they take less than half of a run from scratch.
 """
 
 from codeconvoy.schemas.parts.gate_records import CheckOutcome
@@ -33,25 +33,32 @@ MAX_PAUSE_SECONDS = 45.0
 
 
 def is_much_cheaper(warm_seconds: float, scratch_seconds: float) -> bool:
-    """Return whether the gate should guide a search from scratch by warm runs."""
+    """Return whether a check is so much faster with caches that the gate should find culprits that way."""
     return ROUND_SECONDS + 2 * warm_seconds <= scratch_seconds
 
 
 def wait_alone(scratch_seconds: float) -> float:
-    """Return how long a single change waits for a second one before its run begins.
+    """Return how many seconds the gate waits for a second proposal before it checks a single one.
 
-    Agents with equal work end seconds apart however short the check is, since they get checkouts one by one.
+    `scratch_seconds` is the check's duration. Agents with equal work end seconds apart however short the
+    check is, since they get their checkouts one by one.
     """
     return min(ROUND_SECONDS, scratch_seconds / 2)
 
 
 def wait_for_others(scratch_seconds: float) -> float:
-    """Return how long a batch is open to further changes, which would otherwise need a run of their own."""
+    """Return for how many seconds further proposals may join a batch at the gate, and share its check run.
+
+    `scratch_seconds` is the check's duration.
+    """
     return max(wait_alone(scratch_seconds), min(WAIT_FOR_OTHERS * scratch_seconds, MAX_WAIT_SECONDS))
 
 
 def wait_for_pieces(run_seconds: float) -> float:
-    """Return how long a run goes on after its first failure, so that the agent may get all of them."""
+    """Return how many seconds a check's other shards may go on after one has failed at `run_seconds`.
+
+    The agent then gets more of the failures at once.
+    """
     return max(ROUND_SECONDS, run_seconds / 4)
 
 
@@ -61,7 +68,7 @@ def overdue_after(usual_seconds: float) -> float:
 
 
 def patience_within(limit_seconds: float) -> float:
-    """Return how long a failure is retried, for a check with this time limit."""
+    """Return how many seconds the gate waits for a red head to recover, given the check's time limit."""
     return min(PATIENCE_SECONDS, limit_seconds / 2)
 
 
@@ -75,7 +82,10 @@ def is_silent(stopped: CommandOutcome) -> bool:
 
 
 def is_overdue(stopped: CommandOutcome, without: CommandOutcome) -> bool:
-    """Return whether a run seems to hang, and a later one shows that the machine is not the cause."""
+    """Return whether a change seems to make the check hang, given its `stopped` run and one `without` it.
+
+    The stopped run must have fallen silent, and the other must have ended in at most half of its time.
+    """
     has_ended = without.status in (CheckOutcome.PASSED, CheckOutcome.FAILED)
     return has_ended and is_silent(stopped) and MIN_SLOWDOWN * without.seconds <= stopped.seconds
 

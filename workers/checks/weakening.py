@@ -29,7 +29,10 @@ _INLINE_MARK = re.compile(f"REASON:|{Section.JUSTIFICATION}(?=[: ])")
 def judge_edits_of(
     tree: SnapshotTree, edits: Iterable[FileChange], setup: CheckSetup, task: Task | None = None
 ) -> Judgement:
-    """Judge some edits of a snapshot. With a campaign's `task`, also find silencing. Reads files."""
+    """Return whether some edits of a snapshot weaken its tests or its check. This reads files.
+
+    If `task` belongs to a campaign, edits that hide problems from its finder are found too.
+    """
 
     def content(entry: Entry | None) -> bytes | None:
         if entry is None:
@@ -49,7 +52,10 @@ def judge_edits_of(
 
 
 async def judge_answer(context: Context, proposed: Proposed, check: ProjectCheck) -> Proposed:
-    """Add the findings to the proposal of a model or a program, from the files that it was shown."""
+    """Return the proposal of a model or a program with `weakened` set, if it weakens tests or the check.
+
+    Only the files that the model or program was shown are compared.
+    """
     shown = {file.path: file.content for file in (context.file, *context.others)}
     files = [EditedFile(edit.path, shown[edit.path], edit.content) for edit in proposed.edits]
     judgement = await asyncio.to_thread(judge_files, files, check, context.task.directory, shown.get)
@@ -63,13 +69,16 @@ def with_findings(proposed: Proposed, judgement: Judgement, reason: str) -> Prop
 
 
 def justification_in(message: str) -> str:
-    """Return the marked reason in an agent's message. A model's summary has its mark within the line."""
+    """Return the reason that an agent has marked in its message for changing tests; empty if there is none.
+
+    The mark begins a section of the message or, in a model's one-line summary, stands within the line.
+    """
     *before, after = _INLINE_MARK.split(message)
     inline = after.lstrip(":*_` ") if before else ""
     return read_last_message(message).last(Section.JUSTIFICATION) or inline
 
 
 def reason_in(message: str) -> str:
-    """Return the marked reason in an agent's message, or else the beginning of its prose."""
+    """Return an agent's reason for changing tests: the marked one, or else the beginning of its message."""
     prose = read_last_message(message).text(None, Section.SUMMARY, Section.ANSWER)
     return one_line(justification_in(message) or prose, MAX_QUOTE_CHARS)

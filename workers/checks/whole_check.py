@@ -33,7 +33,10 @@ _TOP = "."
 async def run_check(
     commands: SnapshotCommands, tree: SnapshotTree, seconds: float, reuse: Reuse
 ) -> CommandOutcome:
-    """Run the commands of a check, each within `seconds`, except for those whose pass may be reused.
+    """Run all commands of a job's check on a tree at the same time, and return one combined outcome.
+
+    Each command gets `seconds`. One with a stored pass that `reuse` allows does not run again. The checks of
+    other directories (`other_checks`) run too.
 
     Raises:
         AgentError: `prepare` could not run now, and the task may be retried.
@@ -55,9 +58,9 @@ async def run_check(
 
 
 async def count_free_runs(commands: SnapshotCommands, tree: SnapshotTree) -> int:
-    """Return how many further runs of a check could begin on idle places now.
+    """Return how many further runs of a check could begin now on the idle cores of all runners.
 
-    A split command uses all the places that it can get, so only one such run can begin.
+    A command that can be sharded uses all the cores that it can get, so only one such run can begin.
     """
     rooms = [commands.preparations.cores.room()]
     if commands.spread and commands.spread.runners:
@@ -142,7 +145,10 @@ def _describe_uncounted(
 
 
 async def passes_again(commands: SnapshotCommands, tree: SnapshotTree, seconds: float) -> bool:
-    """Run a check as a worker's self-test. One that runs until its time limit has all that it needs."""
+    """Run a check again as a worker's self-test, and return whether this worker is able to run it.
+
+    A run that reaches its time limit counts as a success too, since it has found all the tools that it needs.
+    """
     outcome = await run_check(commands.for_self_test(), tree, seconds, Reuse.NONE)
     return outcome.has_passed or outcome.timed_out
 

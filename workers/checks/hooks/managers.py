@@ -7,7 +7,10 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class HookManager:
-    """The commands for a value of a job's `hooks`. They start at the top of the repository, as in git."""
+    """The shell commands that install and run the pre-commit hooks of one tool, such as husky or lefthook.
+
+    A job's setting `hooks` selects the tool. The commands start at the top of the repository, as in git.
+    """
 
     command: str
     install: str = ""

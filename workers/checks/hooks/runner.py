@@ -95,7 +95,7 @@ class HookResult:
 
 @dataclass(frozen=True, slots=True)
 class HookRunner:
-    """The hooks of one job."""
+    """Runs the pre-commit hooks that a job's setting `hooks` names on agents' edits, in a sandbox."""
 
     hooks: str
     """The job's `hooks`."""
@@ -108,7 +108,9 @@ class HookRunner:
     """Raises an error if no change may land without these hooks."""
 
     async def run(self, before: SnapshotTree, after: SnapshotTree) -> HookResult:
-        """Run the hooks on the change between two trees. Only what the change causes is a refusal.
+        """Run the pre-commit hooks on the change from `before` to `after`; return their verdict and edits.
+
+        If the hooks also fail without the change, the result has a `problem` instead of a `refusal`.
 
         Raises:
             Unavailable: there is no sandbox.
@@ -234,7 +236,7 @@ class HookRunner:
         return self.commands.with_setup(prepare=manager.install, prepare_inputs=manager.inputs, directory="")
 
     async def passed_install(self, tree: SnapshotTree) -> str:
-        """Return the command that has installed the hooks' tools for a tree; empty if none has."""
+        """Return the command that installs the hooks' tools, if it has passed for this tree; else empty."""
         installer = self._installer
         if installer.setup.prepare and await installer.has_installed(tree):
             return installer.setup.prepare
@@ -338,7 +340,10 @@ def _restored(before: SnapshotTree, after: SnapshotTree, written: Collection[str
 
 
 async def with_hook_trial(preflight: Checked, runner: HookRunner, tree: SnapshotTree) -> Checked:
-    """Add a line on the job's hooks to the result of a preflight, unless that stops the job."""
+    """Try a job's pre-commit hooks, and add a line on whether they can run to the result of its preflight.
+
+    Nothing is tried if the job has no hooks, or if the preflight already stops the job.
+    """
     if not (runner.hooks and preflight.executed):
         return preflight
     reason = f"{preflight.reason}\n{await runner.describe(tree)}"

@@ -1,11 +1,12 @@
 """Finds out by a trial which programs the hooks need and the sandbox lacks.
 
-Hook managers exit with 1 for a missing program, as for a refusal. Other files are no control either, since a
-forbidden path also fails whatever it contains. So the hooks run again with stand-ins at the end of the PATH,
-which record their call and succeed. Every word of the output gets one, whatever the sentence around it means.
-A program is missing only if its stand-in is called, and a failure that remains has another cause.
-A linter that accepts a file prints nothing, whereas a formatter prints the file, so stand-ins can do either.
-No stand-in can be written at an absolute path, so a trial replaces that path in the hooks' definition.
+Hook managers exit with 1 both for a missing program and for a refusal. A run with other file contents can't
+tell the two apart, since a hook may forbid a path whatever it contains. So the hooks run again with
+*stand-ins* at the end of the PATH: scripts that record their call and succeed. Every word of the failed run's
+output gets a stand-in of that name. A program is missing only if its stand-in is called, and a failure that
+remains has another cause. A linter that accepts a file prints nothing, whereas a formatter prints the file,
+so stand-ins can do either. No stand-in can be written at an absolute path, so a trial replaces that path in
+the hooks' definition.
 """
 
 import contextlib
@@ -59,7 +60,7 @@ exit 0"""
 
 
 def possible_programs(output: str) -> frozenset[str]:
-    """Return the words that may be a program's name. Of too many, the last ones are kept."""
+    """Return the words in a hook's output that could name a program; at most the last `MAX_WORDS`."""
     found = _WORD.findall(_URL_FOLDER.sub(" ", output))
     words = dict.fromkeys(posixpath.normpath(word) for word in reversed(found))
     return frozenset([word for word in words if _PROGRAM.fullmatch(word)][:MAX_WORDS])
@@ -91,7 +92,11 @@ def write_stand_ins(sandbox: Sandbox, programs: Collection[str], as_formatters: 
 def redirect_to_stand_ins(
     sandbox: Sandbox, programs: Collection[str], command: str, definitions: Mapping[str, str]
 ) -> str:
-    """Replace these programs' absolute paths in the hooks' files and command, and return that command."""
+    """Make the hooks call stub scripts in place of those `programs` that they name by an absolute path.
+
+    `definitions` has the text of each file that defines hooks. Rewritten copies of these are stored in the
+    sandbox's home, and the rewritten `command` is returned.
+    """
     targets = {path: f"{sandbox.library}/{_file_name(path)}" for path in filter(posixpath.isabs, programs)}
 
     def redirect(text: str) -> str:

@@ -39,10 +39,11 @@ _OUTPUT = re.compile(r".*(?:cache|\.(?:py[co]|log|o|so|class|tsbuildinfo|coverag
 def name_ignored_files(
     checked: Checked, outcome: CommandOutcome, commands: SnapshotCommands, tree: SnapshotTree
 ) -> Checked:
-    """Add to the result of a preflight which ignored files are shared, and which a failed check may lack.
+    """Add to a preflight's result the git-ignored files that are shared, and any that a failed check lacks.
 
-    The job stops if an error names such a file. It also stops if the project loads a `.env`, which fails
-    silently, unless a test is known to pass or an error in the source explains the failure.
+    The job stops if an error of the check names such a missing file. A missing `.env` is usually not
+    reported. So the job also stops if the project's code loads one that is not shared, unless a test is known
+    to pass, or an error in the source explains the failure.
     """
     shared_files = commands.preparations.policy.toolchains.shared_files
     shared = sorted(path for path in place_files(shared_files, tree.clone) if path not in tree.files)
@@ -55,7 +56,10 @@ def name_ignored_files(
 
 
 def find_unshared_dotenvs(tree: SnapshotTree, directory: str, shared: Collection[str]) -> list[str]:
-    """Return the ignored files that applications load in development, and silently do without."""
+    """Return the git-ignored `.env` files of the user's clone that are not `shared` with sandboxes.
+
+    An application loads such files in development, and reports no error if they are missing.
+    """
     paths = filter(_DOTENV_OF_APPLICATION.fullmatch, _nearby_paths(tree, directory))
     return _select_lacking(paths, tree, shared)
 

@@ -58,7 +58,9 @@ async def run_preflight(
     reuse: Reuse = Reuse.SAME_FILES,
     on_outcome: Callable[[CommandOutcome], None] = lambda outcome: None,
 ) -> Checked:
-    """Run `prepare`, then the check. Either may be empty. If the result is not `executed`, no job can pass.
+    """Run a job's `prepare` and check on its starting files, and explain the outcome for the user.
+
+    Either command may be empty. If the result's `executed` is false, no change could pass, so the job stops.
 
     Raises:
         AgentError: `prepare` could not run now, and may be retried.
@@ -81,7 +83,7 @@ async def run_preflight(
 
 
 def times_of(commands: SnapshotCommands, tree: SnapshotTree) -> CommandTimes:
-    """Return what this machine remembers of `prepare` together with the whole check. This blocks."""
+    """Return this machine's store of past durations and preflights for a job's whole check. This blocks."""
     return commands.passes_of(shell_line(commands.setup.check), "", tree).times
 
 
@@ -113,7 +115,7 @@ async def explain_preflight(
 
 
 def refuse_watcher(setup: CheckSetup, tree: SnapshotTree) -> Checked | None:
-    """Return the result for a check that would wait for edits; None for any other."""
+    """Return a failed preflight if the check runs tests in watch mode, which never ends; else None."""
     project = tree.project_files.inside(setup.directory)
     for command in check_commands(setup.check).values():
         if watcher := find_watcher(command, project):
@@ -126,7 +128,10 @@ def refuse_watcher(setup: CheckSetup, tree: SnapshotTree) -> Checked | None:
 
 
 def after_earlier_pass(checked: Checked) -> Checked:
-    """Return a preflight's result for a workspace that has passed before, where nothing lands unchecked."""
+    """Correct a failed preflight's warning for a workspace whose check has passed before.
+
+    The usual warning is that any change lands. In such a workspace, only changes that make the check pass do.
+    """
     if not checked.checks_nothing:
         return checked
     warning = "Warning: the branch has passed before, so only changes that make the check pass can land"
@@ -214,7 +219,7 @@ async def with_durations(
 ) -> Checked:
     """Add to a preflight's result how long the check takes with caches, and from scratch.
 
-    A slow command that has not yet used its cache gets no estimate with caches.
+    If a slow command has a build cache but has never run with it, its duration with caches is left out.
     """
     if not outcome.durations:
         return checked

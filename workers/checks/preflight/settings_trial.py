@@ -1,4 +1,4 @@
-"""Decides whether settings really test a project: they pass from scratch, and notice a planted bug."""
+"""Tries proposed check settings: the check must pass from scratch, and fail if a bug is planted."""
 
 import asyncio
 import posixpath
@@ -70,7 +70,10 @@ def as_measured(setup: ProjectSetup, checked: Checked) -> ProjectSetup:
 
 
 def shortfall_of(settings: ProjectSettings, checked: Checked) -> str:
-    """Return why a run on a project's unchanged files does not show that its tests work, if it does not."""
+    """Return why a check run on a project's unchanged files does not show that its tests work; else empty.
+
+    For example, the check fails, runs no test, or skips most of them.
+    """
     has_failed_tests = checked.counts is not None and checked.counts.failed > 0
     if checked.is_red and (checked.executed or has_failed_tests):
         return f"the check fails: {checked.cause or f'exit status {checked.exit_code}'}"
@@ -88,7 +91,11 @@ def shortfall_of(settings: ProjectSettings, checked: Checked) -> str:
 
 
 def why_unnoticed(sound: CommandOutcome, broken: CommandOutcome) -> str:
-    """Return why a run with a bug proves nothing, if so. A compiler or a linter can fail without any test."""
+    """Return why a check has not caught a planted bug; empty if a test that passed before now fails.
+
+    `sound` is the run without the bug, and `broken` the run with it. A failure of a compiler or a linter is
+    not enough.
+    """
     if broken.has_passed:
         return "the check still passes with the planted bug, so it does not test that code"
     if broken.is_overruled:
@@ -110,7 +117,11 @@ async def try_settings(
     tree: SnapshotTree,
     broken: SnapshotTree | None = None,
 ) -> TrialVerdict:
-    """Run settings on a tree as in a fresh clone, and then on the `broken` one as after an agent's turn."""
+    """Run a project's check with proposed `settings`, and return whether they are accepted.
+
+    The check must pass on `tree`, as in a fresh clone. If `broken`, the same tree with a planted bug, is
+    given, the check must fail there. That run reuses `prepare`, as a run after an agent's turn does.
+    """
     commands = commands.with_setup(**msgspec.structs.asdict(settings))
     if refusal := await asyncio.to_thread(refuse_watcher, commands.setup, tree):
         return TrialVerdict(refusal, f"{refusal.reason}. {refusal.remedy}")

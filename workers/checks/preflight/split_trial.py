@@ -1,4 +1,4 @@
-"""Decides whether a slow command of a check may be replaced by its variant for one shard.
+"""Tries whether a slow command of a check can be replaced by a form that runs one shard of its tests.
 
 1. The smallest shard that the gate could ask for must pass. It finds a threshold on coverage, or a tool that
    refuses an empty shard, within seconds. Three large shards may well reach a low threshold.
@@ -40,9 +40,10 @@ def has_failed(trial: CommandOutcome, name: str) -> bool:
 
 
 def choose_time_limit(trial: CommandOutcome) -> float:
-    """Return the time limit of the whole command, and of each shard.
+    """Return the time limit for trying a slow command whole and in shards, given its first `trial` run.
 
-    A trial run that was silent when it was stopped may hang. But Go also prints nothing until a package ends.
+    The limit is three hours, or half an hour if that run was silent when it was stopped, and so may hang.
+    Silence is no proof, since Go also prints nothing until a package ends.
     """
     return _SILENT_SECONDS if trial.timed_out and is_silent(trial) else _RUN_SECONDS
 
@@ -71,7 +72,10 @@ def find_split_fault(whole: JunitReport, shards: Mapping[Shard, CommandOutcome])
 async def try_split(
     commands: SnapshotCommands, tree: SnapshotTree, name: str, whole: str, split: str, seconds: float
 ) -> str:
-    """Return why the command `split` can't replace `whole`; empty if it can."""
+    """Run the command `whole`, and its sharded form `split`, and return why `split` can't replace `whole`.
+
+    Return an empty string if the shards pass, and together run each test exactly once.
+    """
     part = CheckPart(name, Reuse.SAME_TREE, SharedPrepare())
     try:
         smallest = await commands.run_piece(split, tree, seconds, part, _SMALLEST)

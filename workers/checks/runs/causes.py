@@ -142,7 +142,10 @@ def find_test_error(text: str) -> str:
 
 
 def find_cause(output: str) -> str:
-    """Return one line; empty if there is no output, or if it reports only success."""
+    """Return one line on why a command failed: its failed tests, its first error, or its last real line.
+
+    The result is empty if there is no output, or if the output reports only success.
+    """
     if tests := find_failed_tests(output):
         return describe_failed(tests)
     lines = _unmarked_lines(_WRAPPED.sub(r" \1\n", output))

@@ -3,10 +3,10 @@
 Each core has two lock files in the cache, so all workers of the machine share them, and a worker that dies
 leaves none locked.
 
-- A needed command *reserves* one core, and waits if all are reserved. If a runner has no core left for an
-  owner, one command of that owner runs without one.
+- A command that must run *reserves* one core, and waits if all are reserved. But if a runner is busy only
+  with the jobs of other owners, one command of the waiting owner runs without a core.
 - A piece of a check *books* as many idle cores as it will use, and never waits. A booking keeps only other
-  bookings away, so further shards and runs that only may help never hold up a needed command.
+  bookings away, so further shards and the gate's optional runs never hold up a command that must run.
 """
 
 import asyncio
@@ -70,9 +70,10 @@ class Cores:
     async def reserve(
         self, waiting: AbstractAsyncContextManager[object], seconds: float = math.inf
     ) -> AsyncIterator[None]:
-        """Hold a core. If none is free, wait for one inside `waiting`, in the order of the owner's calls.
+        """Reserve one core of the machine for the duration of the block, and wait if none is free.
 
-        After `seconds`, go on without one: a check that is slowed down is better than a missed deadline.
+        The context manager `waiting` is entered during the wait. The calls of one job owner are served in
+        order. After `seconds`, the block runs without a core: a slow check is better than a missed deadline.
         """
         owner = OWNER.get()
         queue = self._queues.setdefault((asyncio.get_running_loop(), owner), asyncio.Lock())
@@ -86,9 +87,10 @@ class Cores:
                 yield
 
     def book(self, cost: Cost | None, *, is_needed: bool = False) -> ExitStack | None:
-        """Hold an idle place for a piece until the result is closed; None if there is none.
+        """Lock as many idle cores as a piece of a check needs, until the returned stack is closed.
 
-        With `is_needed`, one of its cores is reserved as well.
+        Return None at once if too few are idle. With `is_needed`, one of the cores is also reserved, as by
+        `reserve`.
         """
         if not count_places(self.room(), cost):
             return None
@@ -126,7 +128,7 @@ class Cores:
             self._waiting_pieces.remove(count)
 
     def count_waiting_pieces(self) -> int:
-        """Return the number of pieces that this worker would start now if there were more places."""
+        """Return how many pieces of checks this worker would start now if there were more idle cores."""
         return sum(count() for count in tuple(self._waiting_pieces))
 
     @contextmanager
@@ -139,7 +141,7 @@ class Cores:
             del self._running_pieces[id(pieces)]
 
     def count_running_pieces(self, workspace: str) -> int:
-        """Return the number of a workspace's pieces that this worker has begun, here and elsewhere."""
+        """Return how many pieces of a workspace's checks this worker runs now, here or on other runners."""
         return sum(len(pieces) for name, pieces in self._running_pieces.values() if name == workspace)
 
     @contextmanager

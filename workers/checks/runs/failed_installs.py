@@ -15,7 +15,10 @@ _MAX_KEPT = 256
 
 
 class FailedInstalls:
-    """The failures of one worker. None of them decides whether a change may land."""
+    """Remembers a worker's failed installs for ten minutes, so that each agent does not repeat them.
+
+    A remembered failure never decides whether a change may land.
+    """
 
     def __init__(self) -> None:
         self._errors: TTLCache[Hashable, AgentError] = TTLCache(_MAX_KEPT, REMEMBERED_SECONDS)

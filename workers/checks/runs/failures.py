@@ -43,7 +43,7 @@ _LIBRARY_FRAME = re.compile("|".join(gather(lambda ecosystem: ecosystem.library_
 
 @dataclass(frozen=True, slots=True)
 class ShownFailure:
-    """A failed test or command, as its reader gets it."""
+    """One failed test or command as it is shown to an agent or a user: its error line, and some detail."""
 
     test: ReportedTest | None
     """None for an error outside of all tests, such as a compiler's."""
@@ -52,7 +52,10 @@ class ShownFailure:
 
 
 def find_failures(output: str, cases: Sequence[FailedCase] = ()) -> tuple[ShownFailure, ...]:
-    """Return the failures of one command; none if no test has a text, so that its output must be shown."""
+    """Return each failed test of a command with its error, from the report's `cases` or from the output.
+
+    Return nothing if no error of a test can be found. The caller then shows the output instead.
+    """
     sections = _split(output)
     failures = _read_reported(cases, sections) if cases else _read_printed(output, sections)
     if not any(failure.error for failure in failures):
@@ -71,7 +74,10 @@ def explain_output(
 
 
 def describe_failures(failures: Sequence[ShownFailure]) -> str:
-    """Describe each distinct error once. Tests whose errors don't fit are counted."""
+    """Return the text that shows failed tests to an agent or a user, with each distinct error only once.
+
+    Tests whose errors don't fit are only listed at the end.
+    """
     by_error: dict[str, list[ShownFailure]] = {}
     for failure in failures:
         by_error.setdefault(failure.error or failure.detail, []).append(failure)
@@ -92,7 +98,10 @@ def describe_failures(failures: Sequence[ShownFailure]) -> str:
 
 
 def quote_failure(stored: str) -> str:
-    """Shorten a recorded failure for a refusal. It begins with its error, if one was recognised."""
+    """Shorten the recorded output of a failed check, to quote it in an error message.
+
+    The first line is kept, since it is the error if one was recognised.
+    """
     return digest_of(stored, 2 * MAX_QUOTE_CHARS, shorten(stored.partition("\n")[0]))
 
 

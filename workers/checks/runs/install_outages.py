@@ -1,12 +1,13 @@
-"""Gathers the evidence on a failed install or script that has used the network, for `judge_download`.
+"""Finds out whether a failed install or script is due to a network outage, or to the project's files.
 
-1. If changed files fail, the base commit is installed without earlier downloads, which would hide an outage.
-   Its failure is a sign of one.
+1. If the install fails on changed files, it runs on the base commit too, without earlier downloads, which
+   would hide an outage. A failure there is a sign of an outage.
 2. The base commit may not use the server that is down. So a failed connection or a status such as 503 is a
    sign too, unless the command has lately passed in spite of it.
 3. TLS hides most statuses, so the servers of a failed command are probed. Some healthy servers fail every
    probe. To distinguish them, a server is also probed when a command first passes with it.
-4. Each sign is timed, and notes whether its command, connection or probe has ever worked.
+4. Each sign is timed, and notes whether its command, connection or probe has ever worked. From that,
+   `judge_download` decides whether to repeat the command, to wait, or to count the failure.
 """
 
 import asyncio
@@ -28,7 +29,7 @@ _MAX_KEPT = 10_000
 
 
 class Installer(Protocol):
-    """Runs one `prepare` command."""
+    """The two questions that `InstallOutages` asks about a job's `prepare` command."""
 
     async def fails_online(self, tree: SnapshotTree) -> bool:
         """Return whether an install without earlier downloads uses the network and fails."""
@@ -40,21 +41,21 @@ class Installer(Protocol):
 
 
 class DownloadEvidence(NamedTuple):
-    """The arguments of `judge_download`."""
+    """Whether a failed download looks like an outage, and may be repeated: the input of `judge_download`."""
 
     sign: OutageSign | None = None
     may_repeat: bool = False
 
 
 class _Failing(NamedTuple):
-    """Times on the loop's clock."""
+    """When a series of failures began, and when its latest failure was, on the event loop's clock."""
 
     since: float
     latest: float
 
 
 class _Step(IntEnum):
-    """A way to contact a server. The failure of an earlier one is the clearer sign."""
+    """How a server was contacted: by a connection, a request or a probe, the clearest sign first."""
 
     CONNECTION = auto()
     REQUEST = auto()
@@ -81,7 +82,7 @@ def _failures_in(contacts: WebContacts) -> list[_Contact]:
 
 
 class InstallOutages:
-    """The failing installs of one worker."""
+    """Tracks which servers and installs fail on one worker, to tell an outage from a broken change."""
 
     def __init__(self, snapshots: Snapshots, jobs: Jobs) -> None:
         self._snapshots = snapshots
@@ -102,7 +103,10 @@ class InstallOutages:
         self._failing.pop((tree.repositories.workspace, command), None)
 
     async def note_contacts(self, command: str, contacts: WebContacts, *, has_passed: bool) -> None:
-        """Record the contacts of a command that has just ended, and fill in their `failed_probes`."""
+        """Record which servers a command has reached or failed to reach, and probe those in doubt.
+
+        A server that answers the probe with a status such as 503 is added to `contacts.failed_probes`.
+        """
         servers = [server for server in contacts.probes if not has_passed or self._is_in_doubt(server)]
         await asyncio.gather(*(self._probe(server, contacts) for server in servers))
         for server in contacts.reached:
@@ -130,7 +134,10 @@ class InstallOutages:
     async def examine_install(
         self, installer: Installer, command: str, tree: SnapshotTree, contacts: WebContacts, began: float
     ) -> DownloadEvidence:
-        """Examine a failed install that `began` at this time of the loop's clock."""
+        """Return whether a failed `prepare` shows signs of an outage. It may run again on the base commit.
+
+        `began` is the start of the failed run, on the event loop's clock.
+        """
         workspace = tree.repositories.workspace
         if not workspace:
             return DownloadEvidence()
@@ -154,7 +161,10 @@ class InstallOutages:
     def examine_script(
         self, task_id: str, command: str, contacts: WebContacts, began: float
     ) -> DownloadEvidence:
-        """Examine a failed script that `began` at this time of the loop's clock."""
+        """Return whether a task's failed script shows signs of an outage, by the servers that it contacted.
+
+        Without such a sign, the script may be repeated once. `began` is its start, on the event loop's clock.
+        """
         if sign := self.find_down_server(command, contacts, began):
             return DownloadEvidence(sign)
         is_first = task_id not in self._failed_scripts

@@ -32,7 +32,7 @@ class _Run(msgspec.Struct, rename="camel"):
 
 
 def parse_jest_report(content: bytes, path: str = "", project: str = "") -> JunitReport:
-    """Parse one report. Test files are named from its folder, in which Jest has started.
+    """Parse the report of `jest --json` at `path`. Test files are named relative to the report's folder.
 
     Raises:
         InvalidReport: with the reason.

@@ -72,7 +72,10 @@ class ReportedTest:
         return is_node_file or self.name in ("", INCOMPLETE, "initializationError")  # the last: JUnit
 
     def may_hide(self, test: ReportedTest) -> bool:
-        """Return whether this case, if it fails, stands for a module or a run that `test` belongs to."""
+        """Return whether this entry stands for a whole module or run that `test` belongs to.
+
+        If such an entry fails, as when the module can't be imported, `test` is missing from the report.
+        """
         if self.project != test.project:
             return False
         if self.name == INCOMPLETE:
@@ -113,7 +116,10 @@ class JunitReport:
 
     @classmethod
     def of(cls, results: Sequence[tuple[ReportedTest, Result]], cases: Sequence[FailedCase]) -> JunitReport:
-        """Sort tests by their results. If a test has several, a failure counts first, and a skip last."""
+        """Build a report from (test, result) pairs. Of a test's several results, failed beats passed.
+
+        A test counts as skipped only if it has no other result.
+        """
         failed = frozenset(test for test, result in results if result == "failed")
         passed = frozenset(test for test, result in results if result == "passed") - failed
         return cls(passed, failed, frozenset(test for test, _ in results) - failed - passed, cases=cases)
@@ -124,14 +130,17 @@ class JunitReport:
         return len(self.passed) + len(self.failed)
 
     def accepting_retries(self) -> JunitReport:
-        """Return the report of a tool that has exited with 0: for it, the last attempt counts."""
+        """Return this report with the tests that failed and then passed on a retry counted as passed.
+
+        Use it if the test runner has exited with 0, and so has accepted these retries itself.
+        """
         return JunitReport(
             self.passed | self.retried, self.failed - self.retried, self.skipped, problem=self.problem
         )
 
 
 def combine(reports: Sequence[JunitReport]) -> JunitReport:
-    """Add up the files of one run. If a test is in several, a failure counts first, and a skip last."""
+    """Merge the reports of one run into one. For a test in several, failed beats passed beats skipped."""
     failed = frozenset(test for report in reports for test in report.failed)
     passed = frozenset(test for report in reports for test in report.passed) - failed
     skipped = frozenset(test for report in reports for test in report.skipped) - failed - passed
@@ -141,7 +150,7 @@ def combine(reports: Sequence[JunitReport]) -> JunitReport:
 
 
 def parse_report(content: bytes, path: str = "", project: str = "") -> JunitReport:
-    """Parse one file.
+    """Parse one JUnit XML file into its passed, failed and skipped tests.
 
     Raises:
         InvalidReport: with the reason.
@@ -179,7 +188,7 @@ def _refuse_doctype(*declaration: object) -> None:
 
 @dataclass(slots=True)
 class _Cases:
-    """Collects the test cases from the parser's events."""
+    """Collects the `testcase` elements of a JUnit report from the XML parser's events."""
 
     path: str
     project: str

@@ -20,7 +20,7 @@ _SIGNALLED = 128
 
 
 class Prerequisite(StrEnum):
-    """Something without which a command has no result."""
+    """What must work before a command can run at all: the sandbox, `prepare`, or a service."""
 
     SANDBOX = "sandbox"
     PREPARE = "prepare"
@@ -29,7 +29,7 @@ class Prerequisite(StrEnum):
 
 @dataclass(frozen=True, kw_only=True)
 class Isolation:
-    """How well a command was kept from the machine."""
+    """Whether a command ran in a sandbox, and which of its resource limits could not be enforced."""
 
     is_sandboxed: bool = False
     unset_limits: tuple[str, ...] = ()
@@ -38,7 +38,7 @@ class Isolation:
 
 @dataclass(frozen=True, slots=True)
 class MachineUsage:
-    """What a running command takes of its machine."""
+    """The cores and the memory that a running command uses."""
 
     cores: float
     """Its processor time divided by its duration."""
@@ -47,7 +47,7 @@ class MachineUsage:
 
 @dataclass(frozen=True, kw_only=True)
 class Provenance:
-    """What an outcome owes to caches and earlier runs. That decides how far it is trusted."""
+    """Whether a command's outcome relies on caches or earlier runs, which decides how far it is trusted."""
 
     is_fresh: bool = False
     """The run has reused nothing but downloads."""
@@ -61,11 +61,15 @@ class Provenance:
     """At least one command was not run again."""
 
     def remembered(self, *, is_fresh: bool) -> Self:
-        """Return the provenance of this pass when it replaces a later run."""
+        """Return the provenance for a stored pass that is reused instead of running the command again."""
         return replace(self, is_remembered=True, has_older_pass=True, is_fresh=is_fresh, has_prepared=False)
 
     def of_whole_check(self, commands: Sequence[Provenance]) -> Self:
-        """Return the provenance of a check with these commands, for which this one's outcome is shown."""
+        """Combine the provenances of a check's `commands` or shards into one for the whole check.
+
+        For example, the check is from scratch only if all of them are. `has_build_cache` is taken from
+        `self`.
+        """
         return replace(
             self,
             is_remembered=all(command.is_remembered for command in commands),
@@ -131,7 +135,7 @@ class CommandOutcome:
 
     @classmethod
     def without(cls, prerequisite: Prerequisite, output: str, cause: str, remedy: str = "") -> Self:
-        """Return the outcome of a command whose prerequisite has failed."""
+        """Return the outcome of a command that never ran: its sandbox, `prepare` or a service failed."""
         return cls(
             CheckOutcome.NOT_STARTED,
             end_of(output),
@@ -168,7 +172,7 @@ class CommandOutcome:
 
     @property
     def counts(self) -> CheckCounts | None:
-        """The tests in the command's report; None if it has no usable one."""
+        """The numbers of passed, failed and skipped tests; None if the command has no usable report."""
         if (report := self.junit) is None or report.problem:
             return None
         return CheckCounts(passed=len(report.passed), failed=len(report.failed), skipped=len(report.skipped))
@@ -193,13 +197,19 @@ class CommandOutcome:
 
     @property
     def digest(self) -> str:
-        """The shortened output, in its own order. After a timeout, its end shows what hangs."""
+        """A failed command's output, shortened to its errors and totals, in their original order.
+
+        For any other outcome it is the end of the output, which after a timeout shows what hangs.
+        """
         if self.status is not CheckOutcome.FAILED:
             return self.output
         return digest_of(self.excerpt if len(self.excerpt) > OUTPUT_CHARS else self.output)
 
     def list_failures(self, known: Collection[str] = ()) -> Sequence[ShownFailure]:
-        """Return the failures except those of the `known` tests, or else the output as one failure."""
+        """Return the failed tests with their errors, except for the tests in `known`, which failed before.
+
+        If no such test has an error text, the shortened output is returned as a single failure.
+        """
         new = [failure for failure in self.failures if str(failure.test) not in known]
         if any(failure.error or failure.detail for failure in new):
             return new
@@ -215,7 +225,7 @@ class CommandOutcome:
 
     @property
     def has_verdict(self) -> bool:
-        """Whether the outcome may depend on the files, and is not a failure of the machine."""
+        """Whether the outcome may be due to the project's files: neither sandbox nor service has failed."""
         return self.failed_prerequisite in (None, Prerequisite.PREPARE)
 
 

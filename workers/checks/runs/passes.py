@@ -1,7 +1,8 @@
 """Remembers on disk which commands of a check have passed on which files, for all processes of a machine.
 
-Only runs in a new sandbox on a new copy of a tree are stored, so no leftover file of an agent has a part in
-one. A failure never replaces a run. It is stored only to recognise a flaky command.
+Only runs in a new sandbox on a new copy of a tree are stored, so no leftover file of an agent can have caused
+a stored pass. A stored failure is never reused in place of a run: it only serves to recognise a flaky
+command.
 """
 
 import contextlib
@@ -34,7 +35,7 @@ logger = logging.getLogger(__name__)
 
 
 class Reuse(Enum):
-    """The earlier passes that may replace a run."""
+    """Which stored passes of a check's command may be used instead of running the command again."""
 
     NONE = auto()
     SAME_TREE = auto()
@@ -60,7 +61,7 @@ class StoredFailure(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True)
 class CommandPasses:
-    """The runs of one command in one environment, as they bear on one tree. All calls block."""
+    """Stores and looks up the passes of one check command on one tree, on disk. All calls block."""
 
     directory: Path
     key: str
@@ -73,7 +74,11 @@ class CommandPasses:
         return CommandTimes(self.directory.with_name("timings"), self.key)
 
     def recall(self, prepared: str | None, reuse: Reuse) -> CommandOutcome | None:
-        """Return the pass that may replace a run with this result of `prepare`; None: a run from scratch."""
+        """Return a stored pass that may be used instead of running the command; None if there is none.
+
+        `prepared` names the result of `prepare` that the run would use. It is None for a run from scratch,
+        which only a pass from scratch of the same job can replace.
+        """
         if self._earlier_failure() is not None:
             return None
         if reuse is Reuse.SAME_FILES and prepared is not None:
@@ -89,7 +94,11 @@ class CommandPasses:
         return _remembered(stored, is_fresh=is_fresh)
 
     def record(self, outcome: CommandOutcome, prepared: str) -> CommandOutcome:
-        """Store a run, and return its outcome with the `earlier_failure` that shows it to be flaky."""
+        """Store a run's outcome, and return it.
+
+        If the command has passed on files on which it has failed before, the returned outcome has that
+        failure as `earlier_failure`, which marks the command as flaky.
+        """
         self.times.record(outcome)
         if not outcome.has_passed:
             self._record_failure(outcome)

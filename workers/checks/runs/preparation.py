@@ -79,7 +79,7 @@ class PrepareFailed(AgentError):
         return self.kill or find_cause(last_lines(self.output, _EXCERPT_CHARS)) or silent
 
     def describe(self, subject: str) -> str:
-        """Return the failure in a sentence that begins with another name for the command."""
+        """Return a sentence with the exit status and the last output, which calls the command `subject`."""
         return f"{subject} has ended with status {self.exit_code}: {last_lines(self.output, _EXCERPT_CHARS)}"
 
 
@@ -166,7 +166,7 @@ class _Run:
         return ""
 
     def may_use(self, result: Manifest) -> bool:
-        """Return whether the tree contains all edits of agents that a result was made with.
+        """Return whether this run's tree has all edits of agents with which a cached result was made.
 
         An install script may run any file, so one agent's rejected edit could otherwise affect the others.
         """
@@ -175,7 +175,10 @@ class _Run:
 
 @dataclass(frozen=True, slots=True)
 class _Pass:
-    """The facts of a run that has passed. They are stored in its `Manifest`."""
+    """The duration of a `prepare` run that has passed, the servers it may use, and its refused requests.
+
+    They are stored in its `Manifest`.
+    """
 
     seconds: float
     servers: frozenset[str]
@@ -183,7 +186,10 @@ class _Pass:
 
 
 class Preparations:
-    """Runs `prepare` commands, in a sandbox without keys. `Trust` decides how much of the web each gets."""
+    """Runs jobs' `prepare` commands in sandboxes, and caches the files that they install.
+
+    The sandbox has no API keys. `Trust` decides whether a run gets the whole web, or may only download.
+    """
 
     def __init__(
         self,
@@ -217,7 +223,7 @@ class Preparations:
         reuses_downloads: bool = True,
         trust: Trust = USERS_COMMAND,
     ) -> Prepared:
-        """Return what a command makes of a snapshot.
+        """Return the files that a `prepare` command installs for a snapshot: from the cache, or by a run.
 
         Args:
             command: a line for /bin/sh.
@@ -308,7 +314,10 @@ class Preparations:
             logger.warning("earlier results of prepare were not removed: %s", error)
 
     def estimate(self, command: str, tree: SnapshotTree, directory: str, inputs: Sequence[str]) -> float:
-        """Return the seconds of a command's latest run; 0 if a result can be reused. This blocks."""
+        """Return how many seconds `prepare` will take on a tree, by its latest run. This blocks.
+
+        The result is 0 if a cached result can be reused.
+        """
         key = self.key(command, tree, directory)
         selected = select_inputs(command, inputs, directory, tree)
         if self._find(_Run(command, tree, directory, key, selected, CommandLog(), is_fresh=False)):
@@ -316,15 +325,16 @@ class Preparations:
         return self.latest_seconds(command, tree, directory)
 
     def has_result(self, command: str, tree: SnapshotTree, directory: str, inputs: Sequence[str]) -> bool:
-        """Return whether a command has passed here with the inputs of a tree. This blocks."""
+        """Return whether the cache has a result of `prepare` for a tree's input files. This blocks."""
         wanted = digest(select_inputs(command, inputs, directory, tree))
         key = self.key(command, tree, directory)
         return self._cache.find(key, lambda result: result.inputs == wanted) is not None
 
     def may_need_web(self, command: str, tree: SnapshotTree, directory: str, inputs: Sequence[str]) -> bool:
-        """Return whether a command uses other servers than mirrors, and has never passed without the web.
+        """Return whether a `prepare` command might fail if it could only download. This blocks.
 
-        This blocks.
+        That is so if it has used servers other than registries and mirrors, and has never passed without the
+        web on these inputs.
         """
         wanted = digest(select_inputs(command, inputs, directory, tree))
         key = self.key(command, tree, directory)
@@ -347,11 +357,14 @@ class Preparations:
     async def warm_start(
         self, command: str, tree: SnapshotTree, prepared: Prepared | None, *, directory: str = ""
     ) -> WarmStart:
-        """Return the build caches for a snapshot. `prepared` is the command's result, if there is one."""
+        """Return the build caches, left by earlier runs, with which a command on a snapshot can start.
+
+        `command` is the job's `prepare`, and `prepared` is its result, if there is one.
+        """
         return await WarmStart.find(self._cache, self.key(command, tree, directory), tree, prepared)
 
     def key(self, command: str, tree: SnapshotTree, directory: str) -> str:
-        """Return a hash of a command, its repository, and all that a sandbox shows it of this machine."""
+        """Return the cache key of a `prepare` command: a hash of it, its repository and the tools."""
         return digest(
             command,
             directory,

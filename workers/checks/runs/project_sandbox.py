@@ -65,7 +65,7 @@ class ProjectSandbox:
         has_input: bool = False,
         on_output: Callable[[bytes], None] | None = None,
     ) -> CommandOutcome:
-        """Run a command to its end, or to the time limit.
+        """Run a command in the sandbox until it ends or reaches the time limit, and return its outcome.
 
         Args:
             command: arguments, or a line for /bin/sh.

@@ -44,10 +44,10 @@ _MAX_LEVELS = 32
 
 
 class JunitFiles:
-    """The files of a checkout that match a glob. No symlink is followed.
+    """Reads the test reports that a command writes to its checkout, found by a glob. No symlink is followed.
 
-    Create it before the command starts. Reports that are committed, or that `prepare` has left, count only
-    if the command writes them again.
+    Create this object before the command starts. Reports that are committed, or that `prepare` has left,
+    count only if the command writes them again.
     """
 
     def __init__(self, checkout: Path, glob: str) -> None:
@@ -198,7 +198,7 @@ def overrule(outcome: CommandOutcome, reason: str) -> CommandOutcome:
 
 
 class TestReport(NamedTuple):
-    """Counts of all runs of tests of one command."""
+    """The numbers of passed and failed tests that pytest and unittest have reported during one command."""
 
     passed: int = 0
     failed: int = 0
@@ -207,7 +207,7 @@ class TestReport(NamedTuple):
 
 
 def read_report(text: str) -> TestReport:
-    """Add up the lines `began` and `ended PASSED FAILED`. Others don't count."""
+    """Add up the lines `began` and `ended PASSED FAILED` that `sandbox.reporter` has written."""
     lines = text.split("\n")
     ended = [match for line in lines if (match := _ENDED.fullmatch(line))]
     passed, failed = (sum(int(match[group]) for match in ended) for group in (1, 2))
@@ -215,7 +215,7 @@ def read_report(text: str) -> TestReport:
 
 
 class _Report:
-    """The pipe that tests are reported to, and the reporter that each Python of the command runs."""
+    """Sets up the pipe through which pytest and unittest in a sandbox report their counts of tests."""
 
     def __init__(self, sandbox: Sandbox) -> None:
         library = sandbox.root / LIBRARY

@@ -1,4 +1,4 @@
-"""Reports which commands of a check are running, for the line of a goal."""
+"""Reports which commands of a check are running, so that screens can show that beside a goal."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager

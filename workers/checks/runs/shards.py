@@ -50,7 +50,7 @@ WHOLE = Shard()
 
 @dataclass(frozen=True, slots=True)
 class MeasuredRun:
-    """What all shards of one run of a command have taken."""
+    """The measured time, cores and memory of one run of a check's command, over all of its shards."""
 
     seconds: float
     """The sum over the shards."""
@@ -62,7 +62,7 @@ class MeasuredRun:
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """What a command is expected to take."""
+    """The time, cores and memory that a check's command is expected to need, from earlier runs."""
 
     work_seconds: float
     """The time that shards can share."""
@@ -122,7 +122,10 @@ def estimate_cost(runs: Mapping[int, MeasuredRun]) -> Cost | None:
 
 
 def count_places(room: RunnerRoom, cost: Cost | None) -> int:
-    """Return how many further pieces a runner can start. An unmeasured command needs an idle runner."""
+    """Return how many further shards of a command a runner can start now, given its cores and memory.
+
+    If the command's `cost` is unknown, that is 1 for an idle runner, and otherwise 0.
+    """
     if cost is None:
         return int(room.commands == 0)
     fitting = int(MEMORY_SHARE * room.memory_bytes / max(cost.memory_bytes, 1))
@@ -131,7 +134,10 @@ def count_places(room: RunnerRoom, cost: Cost | None) -> int:
 
 
 def count_all_places(rooms: Collection[RunnerRoom], cost: Cost | None) -> int:
-    """Add up the places of some runners. Those on one machine can't each use its idle cores."""
+    """Return how many further shards of a command all these runners can start now.
+
+    Runners on one machine share its idle cores, so those count only once.
+    """
     places = Counter[str]()
     for room in rooms:
         together = places[room.machine] + count_places(room, cost)
@@ -146,13 +152,20 @@ def _places_on_machine(room: RunnerRoom, cost: Cost | None) -> int:
 
 
 def count_useful_shards(cost: Cost, install_seconds: float = 0.0) -> int:
-    """Return the most shards that are each worth their start and this install."""
+    """Return the largest number of shards at which each still spends enough of its time on tests.
+
+    Each shard first has to start, and to run `prepare` for `install_seconds`. See `START_SHARE`.
+    """
     shortest = max(MIN_PIECE_SECONDS, START_SHARE * (cost.start_seconds + install_seconds))
     return min(MAX_SHARDS, max(1, int(cost.work_seconds / shortest)))
 
 
 def count_shards(cost: Cost | None, places_here: int, places: int, install_seconds: float) -> int:
-    """Return the number of shards for a run. The shards on this runner share one install."""
+    """Choose into how many shards a command is split, given how many could start now.
+
+    `places` shards could start on all runners, and `places_here` on this one. Those on this runner share one
+    run of `prepare`, so `install_seconds` counts only against using further runners.
+    """
     if cost is None:
         return min(MAX_SHARDS, max(1, places))
     here = min(places_here, count_useful_shards(cost))
@@ -160,7 +173,10 @@ def count_shards(cost: Cost | None, places_here: int, places: int, install_secon
 
 
 def measure_run(outcomes: Collection[CommandOutcome], shards: int) -> MeasuredRun | None:
-    """Estimate a run from the shards that have ended; None if one has failed before its tests."""
+    """Estimate the time, cores and memory of a run with `shards` shards from those that have ended.
+
+    Return None if one of them has failed before it ran its tests.
+    """
     if any(one.status is not CheckOutcome.PASSED and not _has_run_tests(one) for one in outcomes):
         return None
     seconds = shards * sum(one.seconds for one in outcomes) / len(outcomes)

@@ -34,7 +34,10 @@ class CommandTimes:
     """See `CommandPasses.key`."""
 
     def read(self, *, has_build_cache: bool) -> float | None:
-        """Return the shortest duration: runs that have shared the cores overstate what one costs."""
+        """Return the shortest of the command's recent durations with or without a build cache; None if none.
+
+        The shortest counts, since runs that have shared the cores overstate what a run costs.
+        """
         return min(self._latest(has_build_cache), default=None)
 
     def record(self, outcome: CommandOutcome) -> None:
@@ -44,11 +47,17 @@ class CommandTimes:
         self._write(self._path(outcome.provenance.has_build_cache), " ".join(map(str, latest)).encode())
 
     def read_cost(self, *, is_fresh: bool) -> Cost | None:
-        """Return the expected cost of a run. If there was no run of this kind, the other kind counts."""
+        """Return the expected time, cores and memory of a run from scratch (`is_fresh`) or with caches.
+
+        If no run of that kind was measured, the other kind is used.
+        """
         return estimate_cost(dict(self._read_runs(is_fresh) or self._read_runs(not is_fresh)))
 
     def record_run(self, shards: int, run: MeasuredRun, *, is_fresh: bool) -> None:
-        """Store a run. Old ones are dropped, so one run on a busy machine can't fix the split for ever."""
+        """Store the measured cost of a run in `shards` shards, from which later runs choose their number.
+
+        Only the latest runs are kept, so one run on a busy machine can't decide that number for ever.
+        """
         runs = self._read_runs(is_fresh)
         if not run.is_minimum or all(earlier.is_minimum for _, earlier in runs):
             self._write(self._runs_path(is_fresh), msgspec.json.encode([*runs, (shards, run)][-KEPT_RUNS:]))

@@ -1,7 +1,8 @@
-"""Caches the compiled parts of a toolchain, such as Go's standard library. They count as downloads.
+"""Caches the compiled parts of a toolchain, such as Go's standard library, even for runs from scratch.
 
-The project only names the parts that it needs. They are built in a sandbox without any of its files, and
-only for a command that names the toolchain's compiler, or that was seen to build them itself.
+Like downloads, these parts don't depend on the project's code: the project only names those that it needs,
+and they are built in a sandbox without any of its files. That is done only for a command that names the
+toolchain's compiler, or that was seen to build them itself.
 """
 
 import asyncio
@@ -47,20 +48,26 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class ToolchainBuilds:
-    """Builds each toolchain's parts once for a project, and stores them beside the results of `prepare`."""
+    """Compiles and caches a toolchain's own parts, such as Go's standard library, once for a project."""
 
     cache: PreparedCache
     policy: SandboxPolicy
     failures: FailedInstalls
 
     def is_needed(self, build: ToolchainBuild, machine: str, command: str) -> bool:
-        """Return whether a command is known to need a build. This blocks."""
+        """Return whether a command needs a toolchain's compiled parts, such as Go's standard library.
+
+        It does if it names the compiler, or if `note_need` has seen it build them. This blocks.
+        """
         if re.search(build.commands, command):
             return True
         return self.cache.find(_need_key(build, machine, command), lambda manifest: True) is not None
 
     def note_need(self, build: ToolchainBuild, machine: str, command: str, sandbox: Sandbox) -> None:
-        """Remember a command that has built the parts itself. No program runs in its sandbox."""
+        """Remember that a command needs a toolchain's compiled parts, if it has just built them itself.
+
+        Call this after the command has ended, while no program runs in its sandbox.
+        """
         with suppress(OSError):  # it has built nothing, or its next run is only slower
             with Directory(sandbox.home) as home, home.folder(build.build_folder):  # refuses symlinks
                 size = measure(sandbox.home / build.build_folder)
@@ -76,7 +83,9 @@ class ToolchainBuilds:
         prepared: Prepared | None,
         building: Callable[[], AbstractAsyncContextManager[None]],
     ) -> Prepared | None:
-        """Return the build for a command; None if the tree does not use the toolchain, or building fails.
+        """Return a toolchain's compiled parts, such as Go's standard library, and build them if needed.
+
+        Return None if the tree does not use the toolchain, or if building fails.
 
         Args:
             build: the toolchain.

@@ -13,7 +13,10 @@ lazy from codeconvoy.workers.snapshots.snapshots import SnapshotTree, read_base
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Trust:
-    """The facts about a run of `prepare` that its tree does not show."""
+    """Decides whether a run of `prepare` gets the whole web: only if no agent has had a part in it.
+
+    That covers both the command and the files. A job with `--internet` always gets the web.
+    """
 
     has_internet: bool = False
     users_commit: str = ""
@@ -27,7 +30,7 @@ class Trust:
         return self.has_internet or not (has_edits or self.is_command_new)
 
     def read_users_tree(self, tree: SnapshotTree) -> SnapshotTree:
-        """Return a tree without any work of agents. This blocks."""
+        """Return the files of the user's own commit below `tree`, without any work of agents. This blocks."""
         repositories = tree.repositories
         commit = self.find_users_commit(tree)
         return read_base(repositories if commit == repositories.source.commit else repositories.at(commit))

@@ -73,7 +73,7 @@ class TestDiff:
 
     @property
     def edited(self) -> list[SourceTest]:
-        """The old tests whose code or setting has changed in another way."""
+        """The old tests whose code, or enclosing group, was edited without being skipped or emptied."""
         named = {test for test, _ in self.weakened}
         changed = (old for old, new in self.kept if (old.code, old.setting) != (new.code, new.setting))
         return [old for old in changed if old not in named]
@@ -98,7 +98,7 @@ class TestDiff:
 
     @property
     def alters_tests(self) -> bool:
-        """Whether the old version of a test that still runs may end differently from the new one."""
+        """Whether existing tests, their fixtures or imports were edited, so the old versions may fail."""
         return bool(self.test_paths and (self.edited or self.support or self.other_imports))
 
 

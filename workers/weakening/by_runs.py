@@ -19,7 +19,10 @@ _PLACEHOLDER = re.compile(r"%[a-z#]|\$\{.*?\}|\$[\w.]+")
 
 @dataclass(frozen=True, slots=True)
 class RunResult:
-    """The end of one run. Tests are named `group::name`; without a report, there are none."""
+    """The outcome of one check run, with the names of its passed, failed and skipped tests.
+
+    Tests are named `group::name`. Without a report, all three sets are empty.
+    """
 
     has_passed: bool
     output: str = ""
@@ -33,7 +36,10 @@ class RunResult:
 
 
 def lost_tests(diff: TestDiff, before: RunResult, after: RunResult) -> list[CheckFinding]:
-    """Return the tests that ran before and don't any more, except those that the diff names."""
+    """Return a finding for each test that ran `before` a change, and is skipped or missing `after` it.
+
+    Renamed tests are left out, and so are those that `diff` already shows as weakened.
+    """
     named = _Cases(test for test, _ in diff.weakened)
     lost = sorted((before.passed | before.failed) - after.passed - after.failed)
     gained = (after.passed | after.failed) - before.listed
@@ -54,7 +60,11 @@ def lost_tests(diff: TestDiff, before: RunResult, after: RunResult) -> list[Chec
 
 
 def without_idle_skips(diff: TestDiff, before: RunResult, after: RunResult) -> TestDiff:
-    """Drop the new skips whose condition does not hold. Their tests are then judged like any others."""
+    """Return `diff` without the new skip marks that have no effect, such as a `skipif` for another system.
+
+    A mark has no effect if its test still passes in the run `after` the change. That test is then judged like
+    any other.
+    """
 
     def may_be_idle(pair: Versions) -> bool:
         marks = set(pair.new.skips) - set(pair.old.skips)
@@ -126,13 +136,19 @@ def cases_of(tests: Iterable[SourceTest], reported: Iterable[str]) -> list[str]:
 
 
 def with_unselected(run: RunResult, before: RunResult, selected: Iterable[SourceTest]) -> RunResult:
-    """Complete a run of selected tests, so that the others don't look as if they could not be loaded."""
+    """Return a `run` of only the `selected` tests with all others added that passed `before` the change.
+
+    Otherwise the tests that were not selected would look as if they could not be loaded.
+    """
     unselected = before.passed - set(cases_of(selected, before.passed)) - run.listed
     return replace(run, passed=run.passed | unselected)
 
 
 def editors_of(name: str, diffs: Sequence[TestDiff]) -> list[int]:
-    """Return the indexes of the diffs that edit a test, and then of those that edit what it may use."""
+    """Return the indexes of the `diffs` that may have changed the test `name`, the likeliest first.
+
+    Those that edit the test itself come before those that only edit fixtures or imports.
+    """
     direct: list[int] = []
     indirect = []
     for index, diff in enumerate(diffs):
@@ -149,7 +165,10 @@ def editors_of(name: str, diffs: Sequence[TestDiff]) -> list[int]:
 def split_changed(
     findings: Sequence[CheckFinding], late: Collection[SourceTest | None], *, has_report: bool
 ) -> tuple[list[CheckFinding], list[CheckFinding]]:
-    """Return the findings that remain, and the outdated tests that only follow the code, as in a rename.
+    """Split a proposal's findings into those that count as weakening, and tests that only follow the code.
+
+    An old test that fails on the new code only follows the code, as in a rename, if the agent has edited it
+    before it saw the check fail.
 
     Args:
         findings: those of one proposal.
@@ -177,7 +196,7 @@ def split_changed(
 
 
 def failing_among(tests: Iterable[SourceTest], failures: Sequence[str]) -> list[str]:
-    """Name the tests that are among the failures in an output, themselves or by a file that does not load."""
+    """Return the names of those `tests` that appear in `failures`, or whose whole file is listed there."""
     text = "\n".join(failures)
     files = tuple(f"/{failure}" for failure in failures)
     return [str(test) for test in tests if f"/{test.path}".endswith(files) or _printed([test], text)]
@@ -186,8 +205,7 @@ def failing_among(tests: Iterable[SourceTest], failures: Sequence[str]) -> list[
 def evades_failure(
     diff: TestDiff, findings: Sequence[CheckFinding], before: RunResult, after: RunResult
 ) -> bool:
-    """Return whether a change gets rid of failures of a red head by other means than making the tests
-    pass."""
+    """Return whether a change removes a failure of a red head by weakening tests instead of fixing code."""
     findings = [finding for finding in findings if finding.kind is not FindingKind.REWRITTEN]
     if before.has_passed or not findings:
         return False
@@ -226,7 +244,10 @@ def _function_of(name: str) -> str:
 
 
 class _Cases:
-    """The names under which a report may list some tests. Tools put the enclosing groups in front."""
+    """Matches the names in a test report against some tests of the source: use `name in cases`.
+
+    A report may put the enclosing groups in front of a test's name, and its parameters behind.
+    """
 
     def __init__(self, tests: Iterable[SourceTest]) -> None:
         self._titles = {test.name for test in tests if test.name}

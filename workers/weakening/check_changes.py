@@ -61,7 +61,10 @@ _PHONY = re.compile(r"(?m)\n?^\.PHONY *:((?:[\w \t./-]|\\\n)*)$(?!\n\t|\n *if)")
 def changed_check(
     check: ProjectCheck, directory: str, files: Sequence[EditedFile], read: Read, paths: Collection[str] = ()
 ) -> list[CheckFinding]:
-    """Return the edited files that are part of a check. `read` and `paths` are from before the edits."""
+    """Return a finding for each edited file that defines the check, such as its script or a tool's settings.
+
+    `read` and `paths` give the files from before the edits.
+    """
     command = "\n".join(check_commands(check).values())
     purposes = {Purpose.TESTS, Purpose.TASKS} if _is_indirect(command) else {Purpose.TESTS}
     rows = [row for row in _named_by(command) if row.purpose is not Purpose.SEARCH]
@@ -72,7 +75,10 @@ def changed_check(
 
 
 def changed_finder(finder: str, directory: str, files: Sequence[EditedFile], read: Read) -> list[str]:
-    """Return the edited files that are part of a finder. If its tool is unknown, it may be any."""
+    """Return the edited files that define a campaign's finder, such as its script or its linter's settings.
+
+    If the finder's command names no known tool, the settings of every tool count.
+    """
     rows = _SETTINGS_FILES if _may_run_any_tool(finder) else _named_by(finder)
     return _changed_files(finder, directory, files, rows, read)
 

@@ -23,7 +23,7 @@ def read_scripts(manifest: bytes | None) -> dict[str, str]:
 
 
 def read_rules(makefile: bytes | None) -> dict[str, str]:
-    """Return the recipe of each target, after its prerequisites."""
+    """Map each target of a Makefile to a text with its prerequisites, followed by its recipe."""
     rules = dict[str, str]()
     for targets, prerequisites, recipe in _RULE.findall(as_commands(makefile)):
         for target in targets.split():
@@ -38,7 +38,10 @@ def as_commands(script: bytes | None) -> str:
 
 
 def is_called(name: str, words: Collection[str]) -> bool:
-    """Return whether words may start a script: by its name, by a glob such as `test:*`, or as a hook."""
+    """Return whether the `words` of some commands may start the `package.json` script `name`.
+
+    A word may be its name, or a glob such as `test:*`. The word `test` also starts `pretest` and `posttest`.
+    """
     names = (name, _HOOK.sub("", name))
     return any(fnmatchcase(one, word) for one in names for word in words)
 
@@ -48,7 +51,10 @@ def find_words(commands: str) -> set[str]:
 
 
 def only_adds_scripts(commands: str, before: bytes | None, after: bytes | None) -> bool:
-    """Return whether a `package.json` keeps its scripts, and neither they nor `commands` start a new one."""
+    """Return whether an edit of a `package.json` leaves its scripts as they are, or only adds unused ones.
+
+    A new script is unused if neither the old scripts nor the check's `commands` may start it.
+    """
     old, new = read_scripts(before), read_scripts(after)
     words = {*find_words("\n".join((commands, *old.values()))), *old, *_INSTALL_HOOKS}
     added = new.keys() - old.keys()

@@ -1,4 +1,7 @@
-"""Judges a change by its files alone: before it is proposed, and again at the gate."""
+"""Finds weakened tests and an edited check from a change's files alone, without running anything.
+
+This is done before the change is proposed, and again at the gate.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -11,7 +14,7 @@ from codeconvoy.workers.weakening.check_changes import Read, changed_check
 
 @dataclass(frozen=True, slots=True)
 class Judgement:
-    """The findings that follow from the files of a change."""
+    """What the diff of a change shows: its effect on existing tests, and its edits of the check's files."""
 
     tests: TestDiff
     check: Sequence[CheckFinding]
@@ -20,7 +23,10 @@ class Judgement:
 
     @property
     def digests(self) -> tuple[str, ...]:
-        """Identify the edits of tests and of the check, to show later which of them came first."""
+        """A hash of each edit of a test or of a file of the check.
+
+        Comparing these later shows which edits the agent had made before it saw the check fail.
+        """
         return (*self.tests.edits, *self.check_edits)
 
     @property
@@ -31,7 +37,7 @@ class Judgement:
 def judge_files(
     files: Sequence[EditedFile], check: ProjectCheck, directory: str, read: Read, paths: Collection[str] = ()
 ) -> Judgement:
-    """Compare the tests and the check before and after some edits.
+    """Return whether some edits delete, skip or change tests, or edit the files that define the check.
 
     Args:
         files: the edited files.

@@ -29,7 +29,10 @@ Suppression = tuple[str, str]
 def find_silencing(
     files: Sequence[EditedFile], finder: str, directory: str, read: Read
 ) -> list[CheckFinding]:
-    """Return the new suppressions and evasions, the changed settings of the finder, and the deleted files.
+    """Return the edits that hide problems from a campaign's finder instead of fixing them.
+
+    These are new suppressions such as `# noqa`, other ways around its tool, edits of the finder's settings,
+    and deleted files.
 
     Args:
         files: the edited files.

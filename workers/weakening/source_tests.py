@@ -79,7 +79,7 @@ class SourceTest:
 
 @dataclass(slots=True)
 class TestFile:
-    """The parts of a file that belongs to the tests."""
+    """A parsed test file: its tests, its imports, and all else, such as fixtures and helpers."""
 
     __test__ = False
     tests: list[SourceTest] = field(default_factory=list)
@@ -141,7 +141,7 @@ def parse_source(language: str, content: bytes) -> Node:
 
 @dataclass(frozen=True, slots=True)
 class _Declared:
-    """A test, or a group of tests."""
+    """A test, or a group of tests such as a class or a `describe` block, as the parser has found it."""
 
     name: str
     is_test: bool

@@ -25,7 +25,9 @@ more, a build tool would miss a file that was replaced soon after its last build
 
 
 def split_reads(times: Mapping[str, int]) -> tuple[frozenset[str], frozenset[str]]:
-    """Return the files that were opened one by one, and those that a search has gone through.
+    """Split the files that a program has read into those opened one by one, and those read by a search.
+
+    A file counts as searched, as by `grep -r`, if `SEARCH_FILES` files were read within a second around it.
 
     `times` are in nanoseconds.
     """
@@ -40,7 +42,7 @@ def split_reads(times: Mapping[str, int]) -> tuple[frozenset[str], frozenset[str
 
 
 def unread_times(now_ns: int) -> tuple[int, int]:
-    """Access and modification time of a file that was written a while ago and not read since."""
+    """Return the (atime, mtime) to give a new file, so that it looks a second old and not yet read."""
     return now_ns - BACKDATED_NS - 10**9, now_ns - BACKDATED_NS
 
 
@@ -62,7 +64,7 @@ def records_reads(directory: Path, now_ns: int) -> bool:
 
 @dataclass(slots=True)
 class Reads:
-    """The files of its checkout that a program has read so far."""
+    """Tracks, by their access times, which files of its checkout a program has read so far."""
 
     are_recorded: bool
     """Whether the file system records reads."""
@@ -76,17 +78,17 @@ class Reads:
         self._known |= {path: (status.st_ino, status.st_atime_ns) for path, status in files.items()}
 
     def watch_new(self, files: Mapping[str, os.stat_result], among: Container[str]) -> None:
-        """Watch those files that are `among` some paths and not watched yet."""
+        """Begin to track reads of those `files` that are in `among`, and are not tracked yet."""
         self.watch({path: files[path] for path in files.keys() - self._known.keys() if path in among})
 
     def recall(self, reads: Mapping[str, int]) -> None:
-        """Add files that the program has read in another checkout, each with its snapshot."""
+        """Add the files that the program has read in an earlier checkout, each with the snapshot it saw."""
         self.single |= {path: number for path, number in reads.items() if not _is_read_by_git(path)}
 
     def note(
         self, files: Mapping[str, os.stat_result], snapshot: int, opened: Mapping[str, int] | None = None
     ) -> None:
-        """Note what was read since the last time.
+        """Record which files the program has read since the last call, by their changed access times.
 
         Args:
             files: the status of all files.

@@ -36,7 +36,7 @@ _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[\w\s+/=]+-----END CERTI
 
 
 class Certificates:
-    """The authorities in some PEM files, and if needed the worker's own."""
+    """The certificate authorities that a sandbox trusts: from PEM files, and if needed the worker's own."""
 
     def __init__(self, files: Sequence[bytes], has_authority: bool) -> None:
         # Only certificates are copied: a PEM file may hold a private key too.

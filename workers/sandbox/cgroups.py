@@ -1,4 +1,4 @@
-"""Limits memory, processes and CPU of a process tree by cgroups (v1 and v2).
+"""Limits the memory and the number of processes of a process tree by cgroups (v1 and v2).
 
 Rlimits can't do it: RLIMIT_AS is per process, and RLIMIT_NPROC is not enforced for root. Version 1
 has a hierarchy for each controller (`memory`, `pids`), version 2 has one for all.
@@ -23,7 +23,7 @@ type _Settings = tuple[tuple[str, int, bool], ...]
 
 @dataclass(frozen=True, slots=True)
 class ControlGroup:
-    """A group that was made for one command."""
+    """A cgroup that limits the memory or the number of processes of one sandbox."""
 
     limits: tuple[str, ...]
     """The limited resources: `memory`, `processes` or both."""

@@ -42,9 +42,10 @@ class CommandLog:
     def section(
         self, describe: Callable[[], CommandRun], *, skips_empty: bool = False, siblings: int = 1
     ) -> Iterator[CommandLog]:
-        """Yield a log that is added to this one at the end, below a heading that is known only then.
+        """Yield a separate log for one command, which is appended to this log when the block ends.
 
-        If `siblings` sections are open at once, each gets an equal part of the size limit.
+        `describe` is called only then, for the heading, which can therefore name the outcome. If `siblings`
+        sections are open at once, each gets an equal part of the size limit.
         """
         part = copy(self)  # with the same callbacks
         part._half //= siblings
@@ -68,7 +69,7 @@ class CommandLog:
         await self.count_prepare(reason)
 
     async def count_prepare(self, reason: str) -> None:
-        """Report a run of `prepare` without a line in the log."""
+        """Pass the reason for a run of `prepare` to the `on_prepare` callback, without a line in the log."""
         if self._on_prepare is not None:
             await self._on_prepare(reason)
 
@@ -92,7 +93,10 @@ class CommandLog:
         self._is_at_line_start = chunk.endswith(b"\n")
 
     def cleaned(self, clean: Callable[[str], str]) -> tuple[str, tuple[CommandRun, ...]]:
-        """Return the log as a text that has passed `clean`, and the runs in it. A cut log has none."""
+        """Return the log's text after `clean` has removed secrets, and where each command's section starts.
+
+        If the middle of the log was cut for its size, no sections are returned.
+        """
         content = self.content()
         marked = self._runs if self._written == len(self._head) + len(self._tail) else []
         bounds = pairwise((0, *(run.start for run in marked), len(content)))

@@ -1,4 +1,4 @@
-"""Keeps the contents from which checkouts are written: in one file in memory, unless git has them."""
+"""Holds the file contents from which checkouts are written. Those that git lacks share one temporary file."""
 
 import os
 import tempfile
@@ -12,7 +12,7 @@ _CHUNK = 1 << 30
 
 
 class ContentFile:
-    """Contents by blob id. They are added once and never change. Several threads may use it."""
+    """File contents by git blob id. They are added once and never change. Several threads may use it."""
 
     def __init__(self, size: int, stored: Mapping[str, int], load: Callable[[str], bytes]) -> None:
         """Begin with the contents that are stored elsewhere.

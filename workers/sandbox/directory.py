@@ -21,7 +21,10 @@ _NEW = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW
 
 
 class Directory:
-    """A directory with an owner, to whom all new files are given. Close it after use."""
+    """Reads and writes files below a directory without following symlinks. Close it after use.
+
+    New files are given to the directory's owner.
+    """
 
     def __init__(self, path: Path) -> None:
         self._root = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
@@ -162,10 +165,10 @@ class Directory:
             parent, _, name = parent.rpartition("/")
 
     def read(self, path: str, limit: int, offset: int = 0) -> bytes | None:
-        """Return the content of a regular file, or where a symlink leads; None: there is neither.
+        """Return the content of a regular file, or the target of a symlink; None for anything else.
 
-        It doesn't count as read afterwards. Of a longer file the `limit` bytes from `offset` are given,
-        or with a negative limit the last ones.
+        The file's access time does not change. At most `limit` bytes from `offset` are returned or, with a
+        negative `limit`, the last ones.
         """
         parent, _, name = path.rpartition("/")
         try:

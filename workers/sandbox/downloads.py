@@ -1,7 +1,8 @@
-"""Decides which requests an agent without internet access may send, and so may the install of its edits.
+"""Decides which web requests may leave a sandbox that may only download packages.
 
-Both may only download: from the user's mirrors, from the registries of the project's languages, and from the
-servers that the install of the user's own commit has used.
+That applies to an agent without `--internet`, and to `prepare` when it runs on an agent's edits. Both may
+download from the user's mirrors, from the registries of the project's languages, and from the servers that
+`prepare` has used on the user's own commit.
 """
 
 import contextlib
@@ -56,7 +57,10 @@ class FailedRequest(NamedTuple):
 
 @dataclass(eq=False, repr=False)
 class DownloadRules:
-    """The rules for one sandbox. They need no look-up, so a refused name never reaches a name server."""
+    """Decides to which servers a sandbox without internet access may send which requests.
+
+    The rules need no DNS look-up, so a refused name never reaches a name server.
+    """
 
     web: WebAccess
     has_file: Callable[[str], Awaitable[bool]]
@@ -70,7 +74,10 @@ class DownloadRules:
     _redirects: deque[tuple[WebOrigin, str]] = field(default_factory=lambda: deque(maxlen=_MAX_REDIRECTS))
 
     async def look_for_language(self, origin: WebOrigin) -> None:
-        """Open a registry if the project has its language by now. An agent may just have added that."""
+        """Allow downloads from the registry `origin` if the project now has a file of its language.
+
+        An agent may just have added one, such as the project's first `package.json`.
+        """
         if (files := self._missing_language(origin)) and await self.has_file(files):
             self._languages.add(files)
 
@@ -133,7 +140,10 @@ def has_project_file(checkout: Path, names: str) -> bool:
 
 
 def has_committed_file(paths: Iterable[str], names: str) -> bool:
-    """Return what `has_project_file` would for a checkout with these paths."""
+    """Return whether a file name among `paths` matches the regular expression `names`.
+
+    As in `has_project_file`, folders of installed packages, such as `node_modules`, don't count.
+    """
     return any(
         re.fullmatch(names, name) and not any(map(_NOT_OF_PROJECT.fullmatch, folders))
         for *folders, name in (path.split("/") for path in paths)

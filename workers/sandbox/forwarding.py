@@ -46,7 +46,10 @@ _FROM_CACHES = dict(
 
 
 class Forwarding:
-    """The ways out of a sandbox. Close it before the sandbox."""
+    """Listens on a sandbox's loopback, and forwards its programs' connections to the worker or the web.
+
+    Close it before the sandbox.
+    """
 
     def __init__(self, sandbox: Sandbox, vendors: Collection[str] = ()) -> None:
         """`vendors` are the URLs of model servers that an agent calls directly."""
@@ -93,7 +96,11 @@ class Forwarding:
     async def to_registries(
         self, servers: Collection[str] = (), users_files: ListFiles = tuple
     ) -> dict[str, str]:
-        """Let an agent download as with `to_downloads`, unless the policy forbids that altogether."""
+        """Let an agent download packages, and return the proxy variables for its programs.
+
+        If the worker's policy forbids downloads, not even `servers` are allowed, and the variables make tools
+        use the caches that `prepare` has left.
+        """
         if not self._sandbox.is_isolated:  # programs have the worker's network
             return {}
         if self._sandbox.policy.agent_downloads:
@@ -101,9 +108,10 @@ class Forwarding:
         return await self.to_downloads((), users_files) | _FROM_CACHES
 
     async def to_downloads(self, servers: Collection[str], users_files: ListFiles) -> dict[str, str]:
-        """Let programs download from these addresses, and from registries and mirrors unless that is off.
+        """Start a proxy through which programs may only download: from `servers`, registries and mirrors.
 
-        `users_files` lists the paths in the user's own commit, which alone can open Go's proxy.
+        If the worker's policy forbids downloads, only `servers` are allowed. `users_files` lists the paths in
+        the user's own commit: Go's module proxy is allowed only if that commit has a file of Go.
 
         Returns:
             The variables by which programs find the way.

@@ -41,7 +41,7 @@ class HostView:
 
 
 def view_of(toolchains: Toolchains, further: Sequence[str], checkout: Path) -> HostView:
-    """Return what a command sees: the toolchains, the worker's own Python, and `further` paths."""
+    """Return which paths of the host a sandboxed command sees: tools, the worker's Python and `further`."""
     project = toolchains.project
     with Directory(checkout) as directory:
         paths = [path for path in toolchains.paths if os.path.exists(path)]

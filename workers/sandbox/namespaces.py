@@ -43,7 +43,10 @@ class Namespaces:
     """The kernel limits the number of processes in these namespaces, whichever user runs the worker."""
 
     def add_layers(self, directories: Sequence[Path], renames: bool) -> bool:
-        """Put directories of the host beneath all files. Returns False if this kernel can't."""
+        """Mount host directories as the lower layers of an overlay over the sandbox's files.
+
+        Return False if this kernel can't do that.
+        """
         ours, theirs = socket.socketpair()
         with ours, theirs:
             passed = (theirs.fileno(), *self.spaces[:2])

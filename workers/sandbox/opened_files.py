@@ -49,7 +49,7 @@ class _Queue:
             self.close = stack.pop_all().close
 
     def read(self) -> None:
-        """Pass the waiting events on to their checkouts. Hold `lock`."""
+        """Pass the waiting inotify events on to their checkouts. The caller must hold `lock`."""
         # The queue only overflows during a search, and searched files are not part of a read set.
         events = self.inotify.read(timeout=0)
         now = time.time_ns()
@@ -69,7 +69,7 @@ class _Queue:
 
 
 class _Shares:
-    """Divides a process's instances and watches among its checkouts. Hold `lock` for each call."""
+    """Divides a process's inotify instances and watches among its checkouts. Callers must hold `lock`."""
 
     def __init__(self) -> None:
         self.lock = threading.Lock()
@@ -79,7 +79,10 @@ class _Shares:
         self._granted: dict[OpenedFiles, int] = {}
 
     def join(self, checkout: OpenedFiles, wanted: int) -> tuple[_Queue, int] | None:
-        """Return a queue and a number of watches. If too few are left, those with more give some up."""
+        """Give a checkout an inotify instance and up to `wanted` watches; None if there is no instance.
+
+        If too few watches are left, the checkouts with more than an even share give some up.
+        """
         if len(self._queues) < self._max_queues:
             with contextlib.suppress(OSError):  # other programs have the user's instances
                 self._queues.append(_Queue())
@@ -112,7 +115,7 @@ _FIRST_USE = threading.Lock()
 
 
 class OpenedFiles:
-    """Watches the folders of a directory until it is closed."""
+    """Records with inotify which files of a checkout are opened, until `close` is called."""
 
     def __init__(self, files: Container[str], *, is_exact: bool = False) -> None:
         """Report only these paths. Unless it `is_exact`, it may lose its last watches to other checkouts."""
@@ -125,7 +128,10 @@ class OpenedFiles:
             self._shares = _shares()
 
     def watch(self, root: Path, folders: Sequence[str]) -> Collection[str]:
-        """Watch folders, the most important first, before any program runs. Return those that had room."""
+        """Watch `folders`, the most important first, and return those for which inotify had watches left.
+
+        Call this before any program runs.
+        """
         watched: list[str] = []
         with self._shares.lock:
             if (share := self._shares.join(self, len(folders))) is None:

@@ -28,13 +28,16 @@ class SandboxPolicy:
     """Returns the tools as they are now: a user may restrict an installer while the worker runs."""
 
     def for_project(self, clone: str) -> SandboxPolicy:
-        """Return the current policy, under which paths into the user's clone lead to the checkout."""
+        """Return the policy for a sandbox of the repository at `clone`, with the user's present tools.
+
+        Under it, paths into that clone, such as those of an editable install, lead to the sandbox's checkout.
+        """
         current = self.find_current() if self.find_current else self.toolchains
         shared = self.toolchains.shared_files
         return replace(self, toolchains=replace(current, project=clone, shared_files=shared))
 
     def with_files(self, files: Iterable[SharedFile]) -> SandboxPolicy:
-        """Return the policy under which a checkout also gets these ignored files."""
+        """Return a copy of the policy under which these git-ignored files are also copied into a checkout."""
         shared = (*self.toolchains.shared_files, *files)
         return replace(self, toolchains=replace(self.toolchains, shared_files=shared))
 

@@ -31,7 +31,7 @@ def assign_shards(node_ids: list[str], count: int) -> dict[str, int]:
 
 
 def pytest_collection_modifyitems(config: Any, items: list[Any]) -> None:
-    """Hook of pytest: the tests are collected, here or in a worker of pytest-xdist."""
+    """Deselect the tests of other shards. pytest calls this after collection, also in xdist's workers."""
     # A test may start a pytest of its own, which must run whole.
     for name in (_VARIABLE, "PYTEST_PLUGINS"):
         os.environ.pop(name, None)
@@ -46,6 +46,6 @@ pytest_collection_modifyitems.pytest_impl = {"trylast": True}  # type: ignore[at
 
 
 def pytest_sessionfinish(session: Any) -> None:
-    """Hook of pytest: the run has ended. A shard may have no test."""
+    """Turn pytest's exit status for "no tests collected" into 0, since a shard may have no test."""
     if session.exitstatus == _NO_TESTS_COLLECTED:  # unless another plug-in has failed the run
         session.exitstatus = 0

@@ -74,7 +74,7 @@ _reporter = _Reporter(os.environ.get(PIPE, ""))
 
 
 def pytest_load_initial_conftests(early_config: Any) -> None:
-    """Hook of pytest: its options are read, and no file of the tests is loaded yet."""
+    """Report `began`. pytest calls this hook before it loads any file of the tests."""
     _reporter.begin()
     _reporter.depth += 1
 
@@ -83,7 +83,7 @@ pytest_load_initial_conftests.pytest_impl = {"tryfirst": True}  # type: ignore[a
 
 
 def pytest_runtest_logreport(report: Any) -> None:
-    """Hook of pytest: a phase of a test has ended, here or in a worker of pytest-xdist."""
+    """Count a passed or failed test. pytest calls this hook after each phase of a test, also with xdist."""
     if _reporter.depth == 1:
         if report.when == "call" and report.passed:
             _reporter.passed += 1
@@ -91,7 +91,7 @@ def pytest_runtest_logreport(report: Any) -> None:
 
 
 def pytest_unconfigure(config: Any) -> None:
-    """Hook of pytest: it is about to exit."""
+    """Report `ended` with the counts of tests. pytest calls this hook just before it exits."""
     _reporter.depth -= 1
     _reporter.end()
 

@@ -205,7 +205,7 @@ class Sandbox:
 
     @property
     def library(self) -> str:
-        """A directory that programs may only read, as they see it. It is `LIBRARY` below the root."""
+        """The path inside the sandbox of the read-only directory that `add_to_library` writes to."""
         if self.is_isolated:
             return LIBRARY_INSIDE
         return f"{self._stage}/{places.LIBRARY}"
@@ -225,9 +225,10 @@ class Sandbox:
         return output.replace(self.checkout_path.encode(), CHECKOUT_PATH.encode())
 
     def locate(self, path: str, directory: str = "") -> str | None:
-        """Return the path below `root` of a file that a program names, or None if it can't have written it.
+        """Translate a path that a program in the sandbox names, such as `~/out.png`, to one below `root`.
 
-        A relative path starts from this folder of the checkout. Open the result only with `Directory`.
+        Return None if it is outside the checkout, the home and the temporary directory. A relative path
+        starts from the checkout's folder `directory`. Open the result only with `Directory`.
         """
         checkout = self.checkout_inside
         home = self.home_inside
@@ -262,7 +263,9 @@ class Sandbox:
             self._etc.append(top)
 
     async def add_layers(self, directories: Sequence[Path], *, renames: bool = False) -> bool:
-        """Put directories of the host beneath `root`, before the first program. Writes stay in here.
+        """Mount host directories as lower layers of an overlay at `root`, so that their files need no copy.
+
+        Call this before the first program starts. Writes stay in the sandbox.
 
         Args:
             directories: the layers, the top one first.
@@ -283,7 +286,10 @@ class Sandbox:
         self._callbacks.callback(callback)
 
     async def in_thread[*Arguments, T](self, work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
-        """Work on the files in a thread that `close` waits for: later, `root` may name another sandbox."""
+        """Call a function that uses the sandbox's files in a thread, and make `close` wait for that thread.
+
+        `root` is a path through a descriptor, which after `close` may belong to another sandbox.
+        """
         thread = asyncio.ensure_future(asyncio.to_thread(work, *arguments))
         self._threads.append(thread)
         return await asyncio.shield(thread)
@@ -330,10 +336,10 @@ class Sandbox:
     async def start_beside(
         self, argv: Sequence[str], variables: Mapping[str, str], *, read_only: Sequence[str], directory: str
     ) -> Session:
-        """Start a program that runs beside the others until the sandbox is closed. See `start`.
+        """Start a background program, such as a database, that runs until the sandbox is closed. See `start`.
 
-        What it writes to the checkout stays with it, so it is never taken for an agent's edit. That needs
-        an isolated sandbox. `variables` are added to `self.variables`.
+        In an isolated sandbox, other programs don't see what it writes to the checkout, so that is never
+        taken for an agent's edit. It gets `variables` in addition to `self.variables`.
         """
         await self._add_user_files()
         base_variables = environment_of(self._stage, self.toolchains, {})

@@ -27,7 +27,10 @@ _CHUNK = 64 * 1024
 
 
 class PipeEnd:
-    """The reading end of a pipe. With its own pipes, asyncio reports an exit only after they were read."""
+    """The reading end of a pipe for a program's output, used in place of asyncio's subprocess pipes.
+
+    With its own pipes, asyncio reports a program's exit only after they were read to their end.
+    """
 
     def __init__(self, reader: asyncio.StreamReader, transport: asyncio.BaseTransport) -> None:
         self.reader = reader
@@ -52,7 +55,10 @@ class PipeEnd:
 
 
 class Session:
-    """Made by `Sandbox.start`. The program runs until it ends, its time is over, or `kill` is called."""
+    """A program that runs in a sandbox, as `Sandbox.start` returns it: its input, output and exit status.
+
+    The program runs until it ends, its time is over, or `kill` is called.
+    """
 
     def __init__(self, process: asyncio.subprocess.Process, output: PipeEnd, keep: int) -> None:
         """Watch a program that is being started.
@@ -87,7 +93,10 @@ class Session:
         return self._process.returncode is not None
 
     def begin(self, wall_seconds: float, quiet_seconds: float = 0.0) -> None:
-        """Note that the program has started. All of its processes are killed after `wall_seconds`."""
+        """Start the program's time limit: all of its processes are killed after `wall_seconds`.
+
+        They are killed earlier if they print nothing and are idle for `quiet_seconds`.
+        """
         self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_later(wall_seconds, self._time_out)
         if 0 < quiet_seconds < wall_seconds:

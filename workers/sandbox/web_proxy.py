@@ -52,7 +52,7 @@ class _RefusalError(Exception):
 
 
 class WebProxy:
-    """Serves the connections of one sandbox."""
+    """The HTTP proxy of one sandbox: refuses forbidden requests, and adds the user's logins for mirrors."""
 
     def __init__(
         self,
@@ -79,7 +79,10 @@ class WebProxy:
         """A program has asked for a host that is neither public nor a mirror."""
 
     def reads_requests(self, origin: WebOrigin) -> bool:
-        """Return whether the proxy is the other end of connections to a server, instead of a tunnel."""
+        """Return whether the proxy decrypts and reads the requests to a server, instead of tunnelling them.
+
+        It does so to allow only downloads, or to add a mirror's login.
+        """
         return self._rules_for(origin) is not None or self._web.has_login(origin)
 
     def _rules_for(self, origin: WebOrigin) -> DownloadRules | None:
@@ -124,7 +127,10 @@ class WebProxy:
             await self.serve_mirror(origin, client)
 
     async def serve_mirror(self, origin: WebOrigin, client: Streams) -> None:
-        """Serve a connection that is meant for a mirror. If its requests are read, TLS is already removed."""
+        """Forward a client's connection to the server `origin`: as one checked request, or through a tunnel.
+
+        If `reads_requests` is true for that server, the caller must already have ended the client's TLS.
+        """
         with self._answering_refusals(client):
             if self.reads_requests(origin):
                 request = await _read_request(client)

@@ -1,8 +1,8 @@
-"""Puts directories of the host beneath all files of a sandbox: `layer SOCKET USER MOUNTS RENAMES PATH...`.
+"""Mounts host directories as an overlay's lower layers: `layer SOCKET USER MOUNTS RENAMES PATH...`.
 
-USER and MOUNTS are descriptors of the sandbox's namespaces. Writes stay in the sandbox. Because one overlay
-covers everything, their folders are not mount points: they can be removed, and their files moved.
-If RENAMES is 1, nothing is mounted unless `renames` works here.
+The files of each PATH then appear in the sandbox, and writes stay there. USER and MOUNTS are descriptors of
+the sandbox's namespaces. Because one overlay covers everything, these folders are not mount points: they can
+be removed, and their files moved. If RENAMES is 1, nothing is mounted unless `renames` works here.
 """
 
 import os

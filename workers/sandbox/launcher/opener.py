@@ -75,7 +75,10 @@ def _make_sockets() -> list[int]:
 
 
 def main(argv: list[str]) -> None:
-    """Create the namespaces, and send them with a `!`. First a `?` asks the worker to map the ids."""
+    """Create a sandbox's namespaces, and send their descriptors to the worker over the socket `argv[1]`.
+
+    In between, the byte `?` asks the worker to map this process's user and group ids.
+    """
     number, size, files = argv[1:]
     os.umask(0o022)
     worker = int(number)

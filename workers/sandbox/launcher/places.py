@@ -1,7 +1,7 @@
-"""The names and calls that the launcher's processes share.
+"""The directory names and system calls that the launcher's helper programs share.
 
-They start for each sandbox or command. Importing `socket`, `signal`, `json` or `typing` would double their
-time. They also skip the interpreter's shutdown.
+These programs start for each sandbox or command, and importing `socket`, `signal`, `json` or `typing` would
+double their time. For the same reason they skip the interpreter's shutdown.
 """
 
 import _socket

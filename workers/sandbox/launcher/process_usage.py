@@ -73,7 +73,11 @@ def _own_bytes(process: int, measured: Container[int]) -> int:
 
 
 def measure(pids: Iterable[int], memory_bytes: int) -> ProcessUsage:
-    """Measure the processes below `pids`. Shared memory counts once if the sum is over `memory_bytes`."""
+    """Return the memory and the threads that all descendants of `pids` use together.
+
+    Shared pages count for each process, unless that sum exceeds the limit `memory_bytes`. Then they count
+    once.
+    """
     resident: dict[int, int] = {}
     threads = 0
     for process in (process for pid in pids for process in descendants(pid)):

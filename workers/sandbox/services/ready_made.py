@@ -1,4 +1,4 @@
-"""The ready-made services, and the rules that a job's services must follow."""
+"""The presets for a job's `services`, such as PostgreSQL and Redis, and the validation of that setting."""
 
 import contextlib
 import re
@@ -83,9 +83,10 @@ _LISTENS = "grep -q ' 0100007F:%(port)04X 00000000:0000 0A ' /proc/net/tcp"
 
 
 def resolve(name: str, service: ServiceSpec, shared: Assignments = ()) -> ServiceSpec:
-    """Return a valid service with the commands and variables of its preset. Its own take precedence.
+    """Return a service with the commands and variables of its preset, such as `postgres`, filled in.
 
-    A database also accepts the logins in `shared`, the variables of files such as `.env`.
+    The service must be valid, and its own values take precedence. `shared` are the variables of files such as
+    `.env`: a database preset also creates the users and databases that they name.
     """
     preset = preset_of(name, service)
     if not preset:
@@ -103,7 +104,11 @@ def preset_of(name: str, service: ServiceSpec) -> str:
 
 
 def variables_of(services: Services) -> dict[str, str]:
-    """Return the variables of all services. Of two with one name, an explicit one wins, else the later."""
+    """Return the environment variables of all services, such as `DATABASE_URL`.
+
+    If two services set one variable, a value in the job's settings beats a preset's, and otherwise the later
+    service wins.
+    """
     layers = [*(resolve(name, service) for name, service in services.items()), *services.values()]
     return {name: value for layer in layers for name, value in layer.variables.items()}
 

@@ -27,14 +27,20 @@ def find_chromium(search_path: Sequence[str]) -> str:
 
 
 def find_playwright_browsers(settings: ToolSettings) -> tuple[Path, ...]:
-    """Return the folders of the installed browsers. Beside them may be profiles, with the user's cookies."""
+    """Return the folder of each browser that Playwright has installed for the worker's user.
+
+    Their parent is not returned, since it may also hold profiles, with the user's cookies.
+    """
     cache = settings.locate("XDG_CACHE_HOME", ".cache")
     folder = settings.locate("PLAYWRIGHT_BROWSERS_PATH", cache / "ms-playwright")
     return tuple(sorted(marker.parent for marker in matching(folder, ["*/INSTALLATION_COMPLETE"])))
 
 
 def link_browsers(browsers: Sequence[Path], home: str) -> Iterator[HomeFile]:
-    """Link each browser by itself, so that `prepare` can still install another version beside it."""
+    """Yield a symlink in the sandbox's home for each of the user's Playwright browsers.
+
+    Each is linked by itself, so that `prepare` can still install another version beside it.
+    """
     for browser in browsers:
         link = f"{PLAYWRIGHT_FOLDER}/{browser.name}"
         if browser != Path(home, link) and browser.exists():

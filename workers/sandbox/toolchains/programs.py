@@ -54,9 +54,10 @@ def holds_home(folder: Path) -> bool:
 
 
 def directories_of(prefix: Path) -> tuple[Path, ...]:
-    """Return what programs need of their installation prefix.
+    """Return the folders of an installation prefix that its programs need, such as `bin` and `lib`.
 
-    The rest may be private: `~/.cargo` and `~/.local` also hold tokens.
+    The rest may be private: `~/.cargo` and `~/.local` also hold tokens. A prefix that holds only packages,
+    such as a virtual environment, is returned whole.
     """
     if _is_package(prefix):
         return (prefix,)
@@ -72,8 +73,10 @@ def _marked_folders(prefix: Path) -> Iterator[Path]:
 
 
 def installation_of(program: Path) -> tuple[Path, ...]:
-    """Return the package or the parts of the prefix that a program belongs to; nothing for a standalone
-    program."""
+    """Return the folders that a sandbox must show for a program: its package, or its `bin`, `lib` and so on.
+
+    The result is empty for a standalone program.
+    """
     if package := next(filter(_is_package, program.parents), None):
         return (package,)
     folder = program.parent
@@ -111,7 +114,10 @@ def needed_by(programs: Iterable[Path]) -> set[Path]:
 
 
 def find_secrets(folder: Path) -> Iterator[Path]:
-    """Yield the files and folders in and beside a directory of programs that a sandbox must see empty."""
+    """Yield the files in and beside a `bin` directory that may hold secrets, such as `.env` or `id_rsa`.
+
+    A sandbox sees them empty. Some are folders, such as conda's records.
+    """
     for place in (folder, folder.parent):
         yield from (path for path in matching(place, _HIDDEN) if _is_data(path) or path.suffix == ".bash")
         yield from matching(place, [f"{prefix}{CONDA_RECORDS}/" for prefix in _CONDA_ENVIRONMENTS])

@@ -52,9 +52,10 @@ def extend_environment(activated: Path, home: str, project: str) -> Iterator[Hom
 
 
 def import_packages(prefix: Path, into: str, home: str, project: str) -> Iterator[HomeFile]:
-    """Yield the files by which a prefix below the sandbox's home imports the packages of another.
+    """Yield `.pth` files that let the sandbox's Python import the packages installed in the user's `prefix`.
 
-    A copy of the project from `pip install .` is left out, since a check would test it instead of the edits.
+    The files go to the prefix `into`, below the sandbox's home. A copy of the project from `pip install .` is
+    left out, since a check would test that copy instead of the agent's edits.
     """
     for packages in matching(prefix, [SITE_PACKAGES]):
         own = f"{into}/{packages.relative_to(prefix)}"

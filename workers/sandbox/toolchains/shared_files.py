@@ -30,7 +30,7 @@ _URL = re.compile(r"""\w+://[^\s"']+""")
 
 @dataclass(frozen=True, slots=True)
 class SharedFile:
-    """A file as it was when the worker started."""
+    """A git-ignored file, such as `.env`, that the user shares with sandboxes, read at the worker's start."""
 
     source: str
     """The file's path on the worker's machine."""
@@ -41,7 +41,10 @@ class SharedFile:
 
     @property
     def secrets(self) -> frozenset[str]:
-        """The values that must not land: those with a name such as `API_KEY`, passwords, and random text."""
+        """The file's values that no agent's change may contain, since they look like secrets.
+
+        These are the values of names such as `API_KEY`, passwords in URLs, and random text.
+        """
         return frozenset(filter(spellings, _find_secrets(self._text)))
 
     @property
@@ -61,7 +64,7 @@ class SharedFile:
 
 
 def split_entry(entry: str) -> tuple[str, str]:
-    """Return the name and the source of an entry of the setting: `/PATH`, or `NAME=/PATH`."""
+    """Split an entry of CONVOY_SANDBOX_FILES, `/PATH` or `NAME=/PATH`, into (NAME or "", the path)."""
     name, separator, source = entry.partition("=")
     if separator and not entry.startswith(("/", "~")):
         return name, source
@@ -69,7 +72,7 @@ def split_entry(entry: str) -> tuple[str, str]:
 
 
 def read_shared_files(entries: Iterable[str]) -> tuple[tuple[SharedFile, ...], Sequence[SetupProblem]]:
-    """Read the files that the setting names. Returns them, and a problem for each that can't be shared."""
+    """Read the files in CONVOY_SANDBOX_FILES. Return them, and a problem for each that can't be shared."""
     files = []
     problems = []
     for name, source in map(split_entry, entries):
@@ -82,7 +85,10 @@ def read_shared_files(entries: Iterable[str]) -> tuple[tuple[SharedFile, ...], S
 
 
 def read_shared_variables(entries: Iterable[str], environment: Mapping[str, str]) -> dict[str, str]:
-    """Return the values of the entries `NAME=VALUE`, and of each `NAME` that the environment has."""
+    """Return the variables that CONVOY_SANDBOX_VARIABLES passes to sandboxes, given its `entries`.
+
+    An entry `NAME=VALUE` has its own value. A plain `NAME` gets the one in `environment`, if there is one.
+    """
     return {
         name: value if has_value else environment[name]
         for name, has_value, value in (entry.partition("=") for entry in entries)
@@ -91,7 +97,10 @@ def read_shared_variables(entries: Iterable[str], environment: Mapping[str, str]
 
 
 def place_files(files: Iterable[SharedFile], clone: str) -> Mapping[str, SharedFile]:
-    """Return the files that a checkout of this clone gets, by their paths in it."""
+    """Map paths in a checkout of the repository at `clone` to the shared files that are copied there.
+
+    A file with a `name` goes to every checkout, and any other file only to those of the clone that holds it.
+    """
     inside = f"{os.path.realpath(clone)}/"
     return {
         file.name or file.source.removeprefix(inside): file

@@ -55,7 +55,10 @@ _MANAGED = gather(lambda ecosystem: ecosystem.version_managers)
 
 @dataclass(frozen=True, slots=True)
 class Toolchains:
-    """The user's tools as a sandbox gets them. By default there are only the system's."""
+    """The programs, tool settings and mirrors of the worker's user that a sandbox may see and use.
+
+    The default values give only the system's programs.
+    """
 
     search_path: tuple[str, ...] = ()
     """The directories of the user's PATH, in the user's order."""
@@ -125,7 +128,10 @@ SYSTEM_ONLY = Toolchains()
 
 
 def program_folders(environment: Mapping[str, str], variables: Sequence[str]) -> list[str]:
-    """Return the worker's folders on a sandbox's PATH. The arguments are those of `find_toolchains`."""
+    """Return the directories of the worker's machine that are on a sandbox's PATH.
+
+    `environment` is the worker's, and `variables` are the entries of CONVOY_SANDBOX_VARIABLES.
+    """
     path = read_shared_variables(variables, environment).get("PATH", environment.get("PATH", ""))
     return [folder for folder in (*path.split(":"), *_LAST_ON_PATH) if os.path.isabs(folder)]
 

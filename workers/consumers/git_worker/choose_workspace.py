@@ -302,7 +302,7 @@ async def _continue(
     if work.needs_gate and view.base.gate is None:
         return f"a campaign needs a gate, and {view.base.branch} has none"
     if work.is_update and await asyncio.to_thread(has_outdated_base, source.repo, view.base):
-        return f"files that {view.base.branch} includes are no longer uncommitted"
+        return f"uncommitted files that {view.base.branch} began with were committed or discarded"
     lineage = await access.lineage(view, source)
     # A pull request keeps its branch, so a conflict is resolved by a merge.
     merges = work.follows_ref and view.has_pull_request
@@ -412,7 +412,7 @@ def _describe_last(
     if last.is_for_forge:
         return f"{last.base.branch} is for a pull request, and this job is not"
     if is_abandoned(last):
-        return f"{last.base.branch} is of a deleted branch with the same name"
+        return f"{last.base.branch} holds the work of a deleted branch with the same name"
     return f"{last.base.branch} is not for a pull request"
 
 

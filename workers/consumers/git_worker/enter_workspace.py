@@ -271,7 +271,8 @@ def check_job(view: WorkspaceView, work: ImportWork, source: Source) -> None:
     """
     base = view.base
     if repository_name(work.repository) != repository_name(base.repository, base.identity):
-        raise BadInput("repository", f"its workspace {view.name!a} is one of {base.repository!a}", _OWN)
+        reason = f"workspace {view.name!a} belongs to another repository, {base.repository!a}"
+        raise BadInput("repository", reason, _OWN)
     for field, asked, has, is_same in (
         ("branch", work.branch, base.branch, work.branch == base.branch),
         ("check", work.check, base.check, work.replaces_check or is_same_check(work.check, base.check)),

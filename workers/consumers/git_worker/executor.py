@@ -119,7 +119,7 @@ class GitTasks(Executor):
             )
         else:
             publishing = publish_changes(self.access, task, work)
-        advice = f". The work is kept in workspace {task.workspace!a}: run `convoy publish` then"
+        advice = f". Then run `convoy publish`: the work is kept in workspace {task.workspace!a}"
         return await self._with_remedy(task, publishing, advice)
 
     async def _with_remedy(
@@ -134,7 +134,7 @@ class GitTasks(Executor):
             if await may_wait(self.jobs, task):
                 raise
             raise BadInput(
-                "branch", used.reason, "Switch to another one, then run `convoy publish`"
+                "branch", used.reason, "Switch to another branch, then run `convoy publish`"
             ) from used
 
     async def _obeying_host(

@@ -15,7 +15,7 @@ async def why_not_joined(view: WorkspaceView, remote: PullRequestRemote) -> str:
     if remote.forge is None or pull is None or pull.state is not PullRequestState.OPEN:
         return ""
     if not remote.wanted.joins:
-        return f"its goals are not to join {pull.url}"
+        return f"this job may not add its goals to {pull.url}"
     if (await remote.forge.reviews(pull)).has_approval:  # nobody would read them
         return f"{pull.url} is approved (to add to it: --workspace {view.name})"
     return ""

@@ -117,7 +117,7 @@ async def publish_changes(access: WorkspaceAccess, task: Task, work: PublishWork
         if reset is not None and reset.lacks_work:
             return _left_as_it_is(view)
         if conflict := await take_in_branch(access, task, view, source, tip):
-            reason = f"commit {str(tip)[:12]} on {view.base.branch!a} is not taken in: {conflict}"
+            reason = f"commit {str(tip)[:12]} on {view.base.branch!a} could not be merged: {conflict}"
             raise BadInput(
                 "branch", reason, "Resolve it (convoy conflicts), or move the commit to another branch"
             )
@@ -384,7 +384,7 @@ async def _publish_red(
         tip = await asyncio.to_thread(branch_tip, source, check_branch(branch))
         start, number = await asyncio.to_thread(_start, lineage, source, tip)
         if tip is not None and tip != start and not contains(source.repo, green.commit, tip):
-            raise BadInput("branch", "it has commits of people", "Merge or delete it")
+            raise BadInput("branch", "a person has added commits to it", "Merge or delete it")
         if not contains(source.repo, start, green.commit):
             start = green.commit
             number = green.change

@@ -276,7 +276,7 @@ class _Update:
             await self._edit(forge, existing, report)
             return existing
         why = "the job has not succeeded" if report.is_draft else "CI has not passed yet"
-        note = f"{why}, but the forge has made no draft" if wants_draft and not pull.is_draft else ""
+        note = f"{why}, but the forge did not open it as a draft" if wants_draft and not pull.is_draft else ""
         self.link = replace(
             self.link,
             number=pull.number,

@@ -137,7 +137,7 @@ class PullRequestRemote(PullRequestServers):
                 continue
             branch = start.branch if start else self.target.base
             reason = f"the work builds on commit {commit[:12]}, which the remote's {branch} does not have"
-            again = "start this target again with another --name" if start else "give the goal anew with --pr"
+            again = "start this target again with another --name" if start else "run the goal again with --pr"
             raise BadInput("pull_request", reason, f"Push that commit to {branch}, or {again}")
 
     async def pushed(self, view: WorkspaceView) -> str | None:
@@ -215,7 +215,7 @@ class PullRequestRemote(PullRequestServers):
                 source, await self.access.unpublished(view, source), theirs, branch
             )
         if conflict:
-            reason = f"the remote's {branch!a}, at {theirs[:12]}, can't be taken in: {conflict}"
+            reason = f"the remote's {branch!a}, at {theirs[:12]}, can't be merged: {conflict}"
             raise BadInput("branch", reason, "Merge it into the local branch with git, or use another branch")
 
     async def push(self, view: WorkspaceView, tip: str) -> tuple[str, str]:

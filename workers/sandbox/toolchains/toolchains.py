@@ -180,7 +180,7 @@ def find_toolchains(
     shown = outermost(needed | {path.resolve() for path in needed})
     problems += [
         SetupProblem(
-            f"'{folder}' on the PATH is too large to show program by program",
+            f"'{folder}' on the PATH has too many programs to mount each one in a sandbox",
             "Add it to CONVOY_SANDBOX_PATHS",
         )
         for folder in folders

@@ -74,7 +74,7 @@ class History:
     def publish(self) -> None:
         payload, _ = self.world.do(PublishWork())
         if not isinstance(payload, Proposed):
-            assert "is not taken in" in payload.reason  # type: ignore[union-attr]
+            assert "could not be merged" in payload.reason  # type: ignore[union-attr]
             published = self.world.log.workspace.published
             if published is None or not published.change:
                 git(self.repo, "branch", "--delete", "--force", "out")

@@ -175,6 +175,7 @@ async def _reset(
         proposed = access.proposed(source, lineage, commit, commit, edits, "" if further else origin)
         task_id = reset_id(task.task_id, commit, lineage.last)
         if reason := await access.propose(task.workspace, task_id, replace(proposed, terms=_UNMERGED)):
-            raise GitUnavailable("git", f"commit {commit[:12]} was not taken in: {reason}", "It is retried")
+            reason = f"the workspace was not reset to commit {commit[:12]}: {reason}"
+            raise GitUnavailable("git", reason, "It is retried")
         if not further:
             return

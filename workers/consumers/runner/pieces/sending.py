@@ -78,7 +78,7 @@ class PieceSender:
 
     def note_fault(self, workspace: str, runner: str, fault: str) -> None:
         faults = self.faults[workspace, runner] = self.faults.get((workspace, runner), 0) + 1
-        consequence = f"; it gets none for {REMEMBERED_SECONDS} s" if faults >= MAX_FAULTS else ""
+        consequence = f"; it gets no more pieces for {REMEMBERED_SECONDS} s" if faults >= MAX_FAULTS else ""
         logger.warning("%s %s a piece of workspace %s%s", runner, fault, workspace, consequence)
 
 

@@ -130,12 +130,14 @@ class TurnJudge:
 
     def _log_objection(self, objection: Objection, reconciled: Reconciled) -> None:
         """Log only codes, numbers and paths, since an objection's words may quote a file."""
-        line = f"task={self._task.task_id} round={self._task.round}: the edits are not proposed:"
-        line += f" reason={objection.turn_cause.reason}"
-        line += f" began={self._state.others.began} snapshot={self._checkout.snapshot}"
+        line = f"task={self._task.task_id} round={self._task.round}: the edits go back to the agent"
+        line += f" before they are proposed (reason: {objection.turn_cause.reason}); the agent began"
+        line += (
+            f" on change {self._state.others.began}, and its files are at change {self._checkout.snapshot}"
+        )
         for undoing in reconciled.questions:
             changes = [after.change for _, after in undoing.changes]
-            line += f", {undoing.path} would undo changes={changes}"
+            line += f"; its {undoing.path} would undo the changes {changes}"
         logger.debug("%r", line)
 
     def _take_assessment(self, ended: Ended) -> tuple[Assessment | None, Ended]:

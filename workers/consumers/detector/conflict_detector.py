@@ -9,13 +9,11 @@ import logging
 from collections.abc import Iterator, Mapping, Sequence
 from typing import override
 
-import msgspec
-
 from codeconvoy.schemas.encoding.codec import Codec
 from codeconvoy.schemas.errors import BadInput, TooLarge, Unencodable
 from codeconvoy.schemas.events import Event
 from codeconvoy.schemas.job_facts import JobFact
-from codeconvoy.schemas.proposals import Close, ProposalRecord, Proposed
+from codeconvoy.schemas.proposals import ProposalRecord, Proposed
 from codeconvoy.schemas.tasks import Task
 from codeconvoy.schemas.topics import Topics, file_key
 from codeconvoy.schemas.workspace.claims import find_blocker
@@ -28,7 +26,7 @@ from codeconvoy.workers.consumers.detector.answers import (
     merge_task_of,
     shortened,
 )
-from codeconvoy.workers.consumers.detector.describe import describe
+from codeconvoy.workers.consumers.detector.describe import describe_record
 from codeconvoy.workers.consumers.detector.events import events_of
 from codeconvoy.workers.runtime.bus.protocol import Outgoing, Record
 from codeconvoy.workers.runtime.bus.records import ReadAhead, outgoing_task
@@ -94,31 +92,32 @@ class Detector(workspace_fields.WorkspaceFold[Workspace]):
         proposal = self._proposals.take(record)
         payload = proposal.payload
         after, verdict = fold(state, proposal, record.offset)
-        if isinstance(payload, Close):  # it lists all tasks, and would show in the search for each
-            payload = msgspec.structs.replace(payload, tasks=())
-        place = f"workspace={proposal.workspace} offset={record.offset}"
         author = f" task={proposal.task_id} round={proposal.round}" if proposal.task_id else ""
-        line = f"{place}{author}: {describe(payload)}"
+        outcome = ""
         if verdict.is_repeat:
-            line += " -> late or repeated"
+            outcome = "; ignored, since the record is late or repeated"
         elif answer := verdict.answer:
-            line += f" -> {describe(answer)}"
+            outcome = (
+                f"; landed as change {answer.change}" if verdict.changed else f"; outcome: {answer.kind}"
+            )
             if answer.reason and isinstance(payload, Proposed) and not (answer.tried or payload.weakened):
-                line += f": {answer.reason}"  # the fold's own words, which quote no worker
+                outcome += f" ({answer.reason})"  # the fold's own words, which quote no worker
         elif verdict.queued:
-            line += " -> queued for the gate"
-        elif verdict.conflict:
-            line += f" -> {describe(verdict.conflict)}"
+            outcome = "; queued for the gate"
+        elif conflict := verdict.conflict:
+            outcome = f"; the strategy {conflict.merge.strategy} will try to merge {list(conflict.files)}"
             if isinstance(payload, Proposed):  # for other records, the state may lack these files
-                latest = sorted({state.file(path).change for path in verdict.conflict.files})
-                if rivals := tuple(change for change in latest if change > payload.snapshot):
-                    line += f" with changes={describe(rivals)}"
+                latest = sorted({state.file(path).change for path in conflict.files})
+                if rivals := [change for change in latest if change > payload.snapshot]:
+                    outcome += f" with the changes {rivals}"
         elif blocker := find_blocker(after.claims, proposal.task_id):
-            line += f" -> waits for the claim of task {blocker[0].task_id}"
-        yield line
+            outcome = f"; waits for the claim of task {blocker[0].task_id}"
+        if sentence := describe_record(payload):
+            yield f"workspace={state.name}{author}: {sentence}{outcome}"
         for claim in verdict.claims:
             if claim.is_granted and claim not in state.claims:
-                yield f"{place} task={claim.task_id} round={claim.round}: holds {describe(claim)}"
+                holder = f"workspace={state.name} task={claim.task_id} round={claim.round}"
+                yield f"{holder}: now holds the claim on {list(claim.paths)}"
 
     # A record may hold names so long that its outputs don't fit into a record. Every replica drops those
     # alike. An answer is shortened instead, because it would be requested again.

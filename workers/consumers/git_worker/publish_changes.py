@@ -344,8 +344,8 @@ class _BranchWriter:
         if logger.isEnabledFor(logging.DEBUG):
             commits = await asyncio.to_thread(dict, _snapshots_on(source.repo, self.lineage, commit))
             for change in changes:
-                about = f"workspace={self.lineage.workspace} task={change.task_id} change={change.number}"
-                logger.debug("%r", f"{about}: in commit {commits.get(change.number, commit)} of {branch}")
+                about = f"workspace={self.lineage.workspace} task={change.task_id}: change {change.number}"
+                logger.debug("%r", f"{about} is in commit {commits.get(change.number, commit)} of {branch}")
         return commit
 
 

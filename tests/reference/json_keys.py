@@ -92,7 +92,7 @@ class Job(Shape):
     repository: str = CommonKeys.repository
     workspace: str = CommonKeys.workspace
     directory: str = "The folder in which agents, `prepare` and the check start; empty for the root."
-    preflight: CheckResult | None = "The trial of `prepare` and the check before anything landed."
+    preflight: CheckResult | None = "The run of `prepare` and the check before anything landed."
     last_check: CheckResult | None = "The latest check at the job's end. The gate's runs are not included."
     fresh_check: bool = "Whether the job succeeds only after `prepare` and the check pass from scratch."
     prepare_runs: list[PrepareRun] = "The latest runs of `prepare`."
@@ -135,7 +135,7 @@ class Job(Shape):
     commits: int = "The number of commits on top of `base_commit`, including those of earlier jobs."
     red_branch: str = "The branch with landed changes that fail the check, if there is one."
     pull_request: PullRequest | None = "The pull request, once a job that has one has ended."
-    pull_status: PullStatus | None = "What that pull request waits for. `status` lacks the verdict of CI."
+    pull_status: PullStatus | None = "What the pull request waits for. The job's `status` does not cover CI."
     commands: list[str] = "Commands that continue or publish the work of a job that has ended."
     left_in_queue: list[str] = "The ids of the tasks that were cancelled while they waited for the gate."
     weakened: list[TaskFinding] = "The tests, or parts of the check, that landed changes have weakened."
@@ -151,7 +151,7 @@ class WatchedJob(Job):
     """A job that a command follows."""
 
     gate: Gate | None = "The state of the gate; null if the job has none."
-    next_step: NextStep | None = "The next step of the work applied with the job; null until the job ends."
+    next_step: NextStep | None = "What to do next with the job's result; null until the job ends."
 
 
 class JobStatus(Shape, source=job_facts.JobStatus):
@@ -187,7 +187,7 @@ class CheckResult(Shape, source=results.Checked):
     remedy = "What to do if the preflight has failed."
     snapshot = "The number of the change whose files were checked; -1 if it was not recorded."
     is_red = "Whether the preflight's check ran to its end and failed."
-    checks_nothing = "Whether it failed without naming tests, and so can't show what a change breaks."
+    checks_nothing = "Whether the check failed without naming tests, so it can't show what a change breaks."
     seconds = "The duration of the preflight's check."
     is_remembered = "Whether the run was skipped because the same files have passed before."
     earlier_failure = "If the check has passed, but failed on the same files before: the cause."
@@ -274,7 +274,7 @@ class Report(Shape):
     pr_title: str = "The title that it has written for the pull request, if any."
     pr_description: str = "The description that it has written for the pull request, if any."
     caveats: list[str] = "What it guessed or left undone, and has not resolved since."
-    notes: list[str] = "Its words that fit no other key. Any sentence may be a caveat."
+    notes: list[str] = "The parts of the agent's message that fit no other key. They may contain caveats."
     answers: list[CommentAnswer] = "Its answers to the comments of the latest review."
     is_incomplete: bool = "Whether it has declared that a part of the goal is missing."
     further_work: list[str] = "Work that no step of its plan covers, until the planner has acted on that."
@@ -489,7 +489,9 @@ class QueuedProposal(Shape, source=workspace_state.QueueEntry):
 
 
 class RunningCheck(Shape, names_only=True):
-    """A run of the gate's check that has not ended, with these tasks' proposals on the change `head`."""
+    """A run of the gate's check that has not ended. It tests the proposals of `tasks` on top of the change
+    with the number `head`.
+    """
 
     head: int
     tasks: list[str]
@@ -582,8 +584,8 @@ class CampaignPreview(Shape):
 
 
 class CampaignTask(Shape, names_only=True):
-    """A task that a campaign would start. If it is to find the common cause of equal messages, `equal` is
-    their number, and otherwise 0.
+    """A task that a campaign would start. If the task is to find the common cause of problems with the same
+    message, `equal` is the number of those problems, and otherwise 0.
     """
 
     title: str
@@ -637,7 +639,7 @@ class NextStep(Shape, source=steps.NextStep):
 
 
 class StepKind(Shape, source=steps.StepKind):
-    """What takes a result further. Later versions may add kinds."""
+    """The kind of action that a result needs next. Later versions may add kinds."""
 
 
 class Goal(Shape):
@@ -645,10 +647,10 @@ class Goal(Shape):
 
     id: str = "The id that the goal keeps for life; empty until its first task exists."
     title: str = "Its first line of prose as plain text, or its file."
-    state: ResultState = "What it means for your branch."
+    state: ResultState = "Whether the goal is ready, applied, or waits for something."
     detail: str = "The state in words for people."
     report: Report | None = "Its agent's report, if there is one."
-    blocker: str = "The words of its agent, if that is blocked."
+    blocker: str = "If the goal's agent is blocked, its explanation."
 
 
 class ResultGoal(Goal):
@@ -658,7 +660,7 @@ class ResultGoal(Goal):
 
 
 class ResultState(Shape, source=public_states.ResultState):
-    """What a goal means for your branch."""
+    """The state of a goal in a result: whether it is ready, applied, or waits for something."""
 
 
 class ListedJob(Job):
@@ -684,8 +686,8 @@ class StoppedTask(Shape):
 
 
 class CastVote(Shape, names_only=True):
-    """A person's decision on a split vote, with the arbiter's task, or on a campaign's pilot, without
-    one.
+    """A person's decision on a split vote or on a campaign's pilot. For a split vote, `task_id` is the
+    arbiter's task. For a pilot, it is empty.
     """
 
     job_id: str
@@ -821,8 +823,8 @@ class TaskPatch(Shape, names_only=True):
 
 
 class CommandOutput(Shape, names_only=True):
-    """The output of `prepare`, the check or tests in one round of a task. It is `about` the task's file
-    or goal, or `check`.
+    """The output of `prepare`, the check or tests in one round of a task. `about` is the task's file
+    or goal, or the word `check`.
     """
 
     task_id: str
@@ -983,6 +985,72 @@ class ConflictingFile(Shape, names_only=True):
     diffs: dict[Side, list[str]]
 
 
+# Groups
+
+
+class Group(Shape, source=GroupView):
+    """A [group](../guides/groups.md) of jobs."""
+
+    group = CommonKeys.group
+    owner = "The owner of its jobs."
+    spent_usd = "The cost of all its jobs."
+    budget_usd = "Its budget; 0: none."
+    is_working = "Whether a target works or is about to. Otherwise the group waits for a person or for CI."
+    next = "The command that continues the group, if there is one."
+    before_next = "What a person must do before `next` can help; usually empty."
+    warning = "Why the state of a pull request could not be read."
+    targets = "A row for each target."
+    is_finished = "Whether the fleet has done all that was asked for. People may still have to merge."
+    merged = "The number of merged targets."
+    problems = "The problems on the bases that were counted, without dropped targets; null if none was."
+    earlier_tickets = "The number of finished tickets that are no longer in `targets`, by state."
+    awaits_approval = "Whether the pilot has succeeded, and the other targets wait for its approval."
+
+
+class GroupTarget(Shape, source=TargetRow):
+    """A repository, folder or ticket of a group."""
+
+    target = CommonKeys.target
+    name = "The part of `target` that differs from the other targets."
+    state = "One of the [states of a target](groups.md#states)."
+    reason = "What it waits for, or why it has not succeeded."
+    job_id = "Its current job; empty if it has none."
+    problems = "The number of problems on the target's base; null if the finder has not run."
+    ticket = "Its key, if it is a ticket."
+    title = "The start of a ticket's goal."
+    question = "The question with which a ticket's agent has stopped; empty if there is none."
+    budget_usd = "The amount for all jobs of a ticket; 0 if it has none, or has not read its settings."
+    branch_problems = "The number of problems that the finder lists with the target's changes."
+    turn = "The party that has to act next."
+    next = "The command that continues it, if its work has stopped or waits for the user."
+    before_next = "What a person must do before `next` can help; usually empty."
+    failure = "A text that is equal for targets that have failed in the same way; empty without a failure."
+    spent_usd = "The cost of its jobs."
+    branch = "The branch with its changes, if any."
+    pull_request = "The URL of its pull request, if any."
+    pull_status = "What its pull request waits for."
+
+
+class TriedTarget(Shape):
+    """A target in a dry run."""
+
+    target: str = CommonKeys.target
+    name: str = "The part of `target` that differs from the other targets."
+    check: str = "Its check."
+    state: Literal["ready", "clean", "red", "unusable", "setup"] = (
+        "Agents would work if it is `ready`. With `setup`, its settings would be looked for first."
+    )
+    problems: int | None = "The number of problems that the finder lists; null if it has not run."
+    reason: str = "Why it is red or unusable."
+
+
+class GroupPreview(Shape, names_only=True):
+    """The dry run of a group."""
+
+    group: str
+    targets: list[TriedTarget]
+
+
 # History
 
 
@@ -1123,6 +1191,9 @@ class FailedStrategy(Shape, source=events.Tried, names_only=True):
     """A strategy that could not resolve a conflict."""
 
 
+# Operations
+
+
 class Audit(Shape):
     """The result of comparing all files, events, jobs and commits with the log of proposals."""
 
@@ -1133,8 +1204,8 @@ class Audit(Shape):
 
 
 class AuditCounts(Shape, names_only=True):
-    """The amounts that an audit has read. `files` are changed files, and `answers` those to rounds and to
-    the ends of jobs. `events` are counted by type, without the `repeated` ones, and `jobs` by status.
+    """How much an audit has read. `files` counts changed files, and `answers` the recorded outcomes of rounds
+    and of jobs' ends. `events` are counted by type, without the `repeated` ones, and `jobs` by status.
     """
 
     workspaces: int
@@ -1160,9 +1231,6 @@ class Difference(Shape, names_only=True):
 
 class Comparison(Shape, source=Check):
     """A comparison that an audit makes. It reports a difference if the statement is false."""
-
-
-# Operations
 
 
 class Diagnosis(Shape, source=doctor_findings.Finding):
@@ -1224,7 +1292,7 @@ class DeadLetterOrigin(Shape, source=dead_letters.DeadLetter, names_only=True):
 
 
 class Rebuild(Shape, names_only=True):
-    """The result of rebuilding the state in Redis from the logs. `equal` is true if the old one was
+    """The result of rebuilding the state in Redis from the logs. `equal` is true if the old state was
     right.
     """
 
@@ -1286,7 +1354,7 @@ class Pruning(Shape):
     jobs: int = "The number of deleted jobs."
     records: dict[str, int] = "The number of deleted records, by topic."
     kept: list[KeptWorkspace] = "The workspaces that are still needed."
-    held_back: list[HeldRecords] = "The records that stay behind a needed one."
+    held_back: list[HeldRecords] = "The records that Kafka can't delete, because an older one is needed."
     given_up: list[str] = "The branch and the repository of each pending result that `--give-up` takes."
 
 
@@ -1296,69 +1364,6 @@ class Erasure(Shape, names_only=True):
     workspace: str
     erased: dict[str, int]
     left: list[str]
-
-
-class Group(Shape, source=GroupView):
-    """A [group](../guides/groups.md) of jobs."""
-
-    group = CommonKeys.group
-    owner = "The owner of its jobs."
-    spent_usd = "The cost of all its jobs."
-    budget_usd = "Its budget; 0: none."
-    is_working = "Whether a target works or is about to. Otherwise the group waits for a person or for CI."
-    next = "The command that continues the group, if there is one."
-    before_next = "What a person must do before `next` can help; usually empty."
-    warning = "Why the state of a pull request could not be read."
-    targets = "A row for each target."
-    is_finished = "Whether the fleet has done all that was asked for. People may still have to merge."
-    merged = "The number of merged targets."
-    problems = "The problems on the bases that were counted, without dropped targets; null if none was."
-    earlier_tickets = "The number of finished tickets that are no longer in `targets`, by state."
-    awaits_approval = "Whether the pilot has succeeded, and the other targets wait for its approval."
-
-
-class GroupTarget(Shape, source=TargetRow):
-    """A repository, folder or ticket of a group."""
-
-    target = CommonKeys.target
-    name = "The part of `target` that differs from the other targets."
-    state = "One of the [states of a target](groups.md#states)."
-    reason = "What it waits for, or why it has not succeeded."
-    job_id = "Its current job; empty if it has none."
-    problems = "The number that the finder has last listed on its base; null if that has not run."
-    ticket = "Its key, if it is a ticket."
-    title = "The start of a ticket's goal."
-    question = "The question with which a ticket's agent has stopped; empty if there is none."
-    budget_usd = "The amount for all jobs of a ticket; 0 if it has none, or has not read its settings."
-    branch_problems = "The same number with its changes."
-    turn = "The party that has to act next."
-    next = "The command that continues it, if its work has stopped or waits for the user."
-    before_next = "What a person must do before `next` can help; usually empty."
-    failure = "Equal for targets that have failed in the same way; empty if it has not failed."
-    spent_usd = "The cost of its jobs."
-    branch = "The branch with its changes, if any."
-    pull_request = "The URL of its pull request, if any."
-    pull_status = "What its pull request waits for."
-
-
-class TriedTarget(Shape):
-    """A target in a dry run."""
-
-    target: str = CommonKeys.target
-    name: str = "The part of `target` that differs from the other targets."
-    check: str = "Its check."
-    state: Literal["ready", "clean", "red", "unusable", "setup"] = (
-        "Agents would work if it is `ready`. With `setup`, its settings would be looked for first."
-    )
-    problems: int | None = "The number that the finder lists; null if that has not run."
-    reason: str = "Why it is red or unusable."
-
-
-class GroupPreview(Shape, names_only=True):
-    """The dry run of a group."""
-
-    group: str
-    targets: list[TriedTarget]
 
 
 OUTPUTS = (

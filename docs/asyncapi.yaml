@@ -715,7 +715,7 @@ components:
       additionalProperties: false
     CarriedAnswer:
       title: CarriedAnswer
-      description: An answer from an earlier job.
+      description: The answer of a task in an earlier job, for the tasks of this job that need that task.
       type: object
       properties:
         answer:
@@ -731,7 +731,7 @@ components:
       additionalProperties: false
     ChooseCommand:
       title: ChooseCommand
-      description: Give a task another agent, model or effort. One that is at work goes on with them at once.
+      description: Give a task another agent, model or effort. A running task switches at once.
       type: object
       properties:
         command:
@@ -819,7 +819,7 @@ components:
       - strong
     DirectoryCheck:
       title: DirectoryCheck
-      description: The check of one directory. The fields mean what those of a job mean.
+      description: The check of one directory of a repository. The fields mean the same as those of `JobSpec`.
       type: object
       properties:
         directory:
@@ -855,7 +855,7 @@ components:
       required: []
     EarlierPlan:
       title: EarlierPlan
-      description: The planner of the job that a retry continues.
+      description: The planner and the settled steps of an earlier job's plan, which a retry continues.
       type: object
       properties:
         planner:
@@ -883,7 +883,7 @@ components:
       additionalProperties: false
     Example:
       title: Example
-      description: 'The changes that a campaign''s agents are shown: those of its groundwork, or else of its pilot.'
+      description: 'The changes that a campaign''s agents get as an example: those of its groundwork or of its pilot.'
       type: object
       properties:
         workspace:
@@ -912,7 +912,7 @@ components:
       additionalProperties: false
     FailedTask:
       title: FailedTask
-      description: A task of an earlier job whose problems are left.
+      description: A task of an earlier job of a campaign that has not fixed its problems, with the reason.
       type: object
       properties:
         task_id:
@@ -1009,7 +1009,7 @@ components:
       additionalProperties: false
     GoalDetails:
       title: GoalDetails
-      description: What the task of one of a job's `goals` gets besides its text.
+      description: The id and the attachments of one of a job's `goals`. The goal's task gets them.
       type: object
       properties:
         id:
@@ -1180,7 +1180,10 @@ components:
       additionalProperties: false
     IssueProgress:
       title: IssueProgress
-      description: How far the intake has followed an issue. Each number only rises, so the order of facts is free.
+      description: |-
+        The last label event and the last comment of an issue that `convoy tickets` has handled.
+
+        Each number only rises, so facts with this record may arrive in any order.
       type: object
       properties:
         event:
@@ -1213,7 +1216,10 @@ components:
       additionalProperties: false
     IssueReading:
       title: IssueReading
-      description: The parts of an issue that its agent has got. A later reading is greater, and replaces the others.
+      description: |-
+        The parts of an issue, such as its text and its comments, that were passed to the ticket's agent.
+
+        Readings are ordered: a later one compares as greater, and replaces the earlier ones.
       type: object
       properties:
         event:
@@ -1739,7 +1745,7 @@ components:
       - timed_out
     OnMove:
       title: OnMove
-      description: What happens to a running agent if a file that it was shown changes.
+      description: What happens to a running agent if another change lands in a file that the agent was shown.
       enum:
       - ignore
       - restart
@@ -1954,7 +1960,10 @@ components:
       additionalProperties: false
     ProceedCommand:
       title: ProceedCommand
-      description: Let a campaign go on after its pilot, or accept a plan. The last three fields replace the plan's.
+      description: |-
+        Let a campaign go on after its pilot, or accept a plan that waits for its user.
+
+        If `goal`, `tasks` or `contract` is set, it replaces that part of the plan.
       type: object
       properties:
         command:
@@ -2401,7 +2410,10 @@ components:
       additionalProperties: false
     ReviewComment:
       title: ReviewComment
-      description: A comment on a goal, or on a line of its diff. One from a forge stays there, and has only a number.
+      description: |-
+        A reviewer's comment on a goal, or on a line of its diff.
+
+        For a comment on a forge, this record has only the number. The text stays on the forge.
       type: object
       properties:
         number:
@@ -2528,7 +2540,10 @@ components:
       additionalProperties: false
     SetupRequest:
       title: SetupRequest
-      description: What detection has found. The agent starts only if neither that nor an earlier setup works.
+      description: |-
+        A request to find a project's settings, such as its check, with the settings detected so far.
+
+        An agent starts only if neither the detected settings nor those of an earlier setup work.
       type: object
       properties:
         detected:
@@ -2789,7 +2804,7 @@ components:
       - offset
     TaskAnswer:
       title: TaskAnswer
-      description: The answer of a task, for a task that needs it.
+      description: The last message of a finished task's agent, as it is passed to the tasks that need that task.
       type: object
       properties:
         task:
@@ -2994,7 +3009,7 @@ components:
       additionalProperties: false
     UncommittedSettings:
       title: UncommittedSettings
-      description: A convoy.toml in which the user's working tree differs from its commit.
+      description: The uncommitted version of a convoy.toml in the user's working tree.
       type: object
       properties:
         folder:

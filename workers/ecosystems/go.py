@@ -1,4 +1,7 @@
-"""Go: modules, `go test`, gotestsum and the linters."""
+"""Describes the tools of Go projects: their commands, files, caches and output.
+
+The tools are modules, `go test`, gotestsum and the linters.
+"""
 
 import posixpath
 import re

@@ -1,4 +1,7 @@
-"""Java and Kotlin: Maven and Gradle."""
+"""Describes the tools of Java and Kotlin projects: their commands, files, caches and output.
+
+The tools are Maven and Gradle.
+"""
 
 import posixpath
 import re

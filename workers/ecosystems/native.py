@@ -1,4 +1,7 @@
-"""C and C++: CMake, Make, the compilers and their linters."""
+"""Describes the tools of C and C++ projects: their commands, files, caches and output.
+
+The tools are CMake, Make, the compilers and their linters.
+"""
 
 import posixpath
 import re

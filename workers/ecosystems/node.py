@@ -1,4 +1,7 @@
-"""JavaScript and TypeScript: npm, pnpm, Yarn, Bun, their test runners and linters."""
+"""Describes the tools of JavaScript and TypeScript projects: their commands, files, caches and output.
+
+The tools are npm, pnpm, Yarn, Bun, their test runners and linters.
+"""
 
 from codeconvoy.workers.ecosystems.ecosystem import (
     C_LITERALS,

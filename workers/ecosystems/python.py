@@ -1,4 +1,7 @@
-"""Python: pip, uv, Poetry, PDM, Hatch, Pipenv, tox, pytest, unittest, Django, and the linters."""
+"""Describes the tools of Python projects: their commands, files, caches and output.
+
+The tools are pip, uv, Poetry, PDM, Hatch, Pipenv, tox, pytest, unittest, Django, and the linters.
+"""
 
 import configparser
 import re

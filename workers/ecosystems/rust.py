@@ -1,4 +1,7 @@
-"""Rust: Cargo, rustup, nextest and Clippy."""
+"""Describes the tools of Rust projects: their commands, files, caches and output.
+
+The tools are Cargo, rustup, nextest and Clippy.
+"""
 
 import posixpath
 from collections.abc import Collection, Iterable

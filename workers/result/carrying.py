@@ -188,10 +188,11 @@ def carrying_tasks(jobs: Iterable[JobState]) -> Iterator[TaskState]:
 
 
 def waiting_goals(jobs: Sequence[JobState], job_id: str) -> dict[str, GoalTask]:
-    """Return the goals, by id, whose agents asked the user a question while carrying them, and still wait.
+    """Return the last task of each goal that can't be moved to a newer base until the user answers.
 
-    Each has its last task. Goals that the job `job_id` continues are left out: the user has answered, or
-    wants another try.
+    The goal's agent has asked a question while it redid its change on that base, in a job that has ended.
+    The keys are goal ids. Goals that the job `job_id` continues are left out: the user has answered, or wants
+    another try.
     """
     retried = (task for job in jobs if job.job_id == job_id and job.spec for task in job.spec.retry.tasks)
     continued = {task.continues[-1] for task in retried if task.continues}

@@ -340,5 +340,8 @@ def _plan(context: Context, work: PlanWork) -> list[str]:
 
 
 def opening(prompt: Prompt, more: str = "") -> tuple[Message, ...]:
-    """Return the messages of a first request to a model, with `more` appended to the prompt's own message."""
+    """Return a prompt as chat messages: its earlier messages, then its user message with `more` appended.
+
+    The system prompt is not included.
+    """
     return (*prompt.before, Message("user", f"{prompt.message}\n\n{more}" if more else prompt.message))

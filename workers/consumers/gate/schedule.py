@@ -100,14 +100,16 @@ def choose_split(evidence: Evidence, move: StartRun) -> Split:
     """Return into how many shards a run splits each command: as many as in the latest failed run, if any.
 
     A head that has passed before may fail in shards only because a test now runs beside other tests. So after
-    such a failure, no further run on that head is split.
+    such a failure, no further run on that head is split. If the head has also passed in the same shards, a
+    flaky test is the cause, and the runs stay split.
     """
     failures = [run for runs in evidence.runs for run in runs if not (run.has_passed or run.tests)]
     if not failures:
         return Split()
     counts = max(failures, key=lambda run: run.order).split.counts
-    head_counts = [run.split.counts for run in evidence.runs[0] if not run.has_passed]
-    has_failed_in_shards = any(count > 1 for counts in head_counts for count in counts.values())
+    passing = [run.split.counts for run in evidence.runs[0] if run.has_passed]
+    failing = [run.split.counts for run in evidence.runs[0] if run.split.counts not in passing]
+    has_failed_in_shards = any(count > 1 for counts in failing for count in counts.values())
     if move.is_unsplit or (evidence.has_head_passed and has_failed_in_shards):
         return Split(dict.fromkeys(counts, 1))
     if is_search(evidence, move.prefix):

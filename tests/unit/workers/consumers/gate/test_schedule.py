@@ -110,3 +110,10 @@ def test_a_move_can_ask_for_a_run_without_shards():
 def test_a_head_that_has_passed_and_now_fails_in_shards_is_run_whole(has_head_passed, split):
     evidence = stack_of(1, {0: [FAILED_IN_SHARD]}, has_head_passed=has_head_passed)
     assert choose_split(evidence, StartRun(0)) == split
+
+
+@pytest.mark.parametrize(("passing_shards", "shards"), [(3, 3), (2, 1), (1, 1)])
+def test_runs_stay_split_if_the_head_has_also_passed_in_the_shards_that_failed(passing_shards, shards):
+    passed = CheckRun(CheckOutcome.PASSED, order=2, split=Split({"tests": passing_shards}))
+    evidence = stack_of(2, {0: [FAILED_IN_SHARD, passed]}, has_head_passed=True)
+    assert choose_split(evidence, StartRun(2)) == Split({"tests": shards})

@@ -1,7 +1,7 @@
 """`make demo` shows a plan, a conflict and a repair after the gate, and ends with a green branch."""
 
+import json
 import os
-import re
 import subprocess
 import sys
 from pathlib import Path
@@ -37,7 +37,11 @@ def test_the_demo_shows_what_it_announces(tmp_path):
         "Ran 3 tests",
     ):
         assert shown in done.stdout
-    assert re.search(r"sent back: .*combined", done.stdout), "the gate has found the fault"
+    status = subprocess.check_output(
+        ["convoy", "status", "-o", "json"], cwd=tmp_path / "my demo/shop", env=environment
+    )
+    [job] = json.loads(status)["jobs"]
+    assert job["tally"]["failed_checks"] == 1, "the gate has found the fault, and not the agent's own check"
     assert sorted(git(tmp_path / "my demo/clone", "log", "--format=%s").splitlines()) == [
         "Add a discount to total()",
         "Add shipping to total()",

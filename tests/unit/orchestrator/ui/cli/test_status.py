@@ -101,7 +101,7 @@ def test_the_result_names_the_branch_that_has_the_ready_goal():
     earlier = replace(ready, workspace="t2", jobs=[started("Add paging")[0].state])
     workspaces = {
         name: SimpleNamespace(
-            view=SimpleNamespace(base=SimpleNamespace(branch=f"convoy/{name}"), published=None)
+            view=SimpleNamespace(base=SimpleNamespace(branch=f"convoy/{name}", carried_by=""), published=None)
         )
         for name in ("t2", "t3")
     }

@@ -78,7 +78,7 @@ def test_no_step_starts_until_the_user_accepts():
     assert (world.doing(), world.state.planned) == ([], None)
     (request,) = requests_of(JobView(world.state))
     assert request.paragraphs[:2] == ("1. fee: Add a fee", "2. show: Show the fee (after fee)")
-    assert request.paragraphs[-1] == PLAN.summary
+    assert request.paragraphs[-2:] == ("The planner writes:", f"  {PLAN.summary}")
     assert "no list of goals" in refusal(world, GoalAdded(text="More", by="ann"))
     cast(world, ACCEPT)
     assert world.one(EditWork)[0].goal == FEE.goal

@@ -131,7 +131,7 @@ def test_after_down_all_is_answered_on_the_board(fleet):
     assert fleet.convoy("down").stderr.count("still waits for you") == 3
     for stopped in fleet.runs:
         stopped.process.wait(JOB_SECONDS)
-        assert "The fleet has stopped" in stopped.output
+        assert "The fleet was stopped" in stopped.output
     board = Command(fleet.repo, ["board"], fleet.environment)
     browser = urllib.request.build_opener(urllib.request.HTTPCookieProcessor())
 

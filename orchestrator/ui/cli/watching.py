@@ -56,7 +56,12 @@ from codeconvoy.orchestrator.views.pull_requests.pull_status import asks_for_ci
 from codeconvoy.orchestrator.views.results.diff_size import with_diff_size
 from codeconvoy.orchestrator.views.results.inbox import BranchInbox
 from codeconvoy.orchestrator.views.results.job_result import read_job_diff
-from codeconvoy.orchestrator.views.results.job_step import read_applied_goals, read_ended_result, step_of
+from codeconvoy.orchestrator.views.results.job_step import (
+    read_applied_goals,
+    read_ended_result,
+    read_result,
+    step_of,
+)
 from codeconvoy.orchestrator.views.results.left_work import draft_commands
 from codeconvoy.orchestrator.views.results.summary import summarize_job, summarize_result
 from codeconvoy.orchestrator.views.tasks.waiting import normal_wait
@@ -286,7 +291,7 @@ def show_job(wanted: str, output: Output) -> None:
         if output is Output.JSON:
             await print_watched_job(fleet, job)
         else:
-            await _print_summary(fleet, job, await read_ended_result(fleet, job, Path.cwd()), None)
+            await _print_summary(fleet, job, await read_result(fleet, job, Path.cwd()), None)
 
     read_fleet(work)
 

@@ -25,6 +25,7 @@ from codeconvoy.orchestrator.ui.board.rendering import Renderer
 from codeconvoy.orchestrator.ui.cli import watching
 from codeconvoy.orchestrator.ui.cli.commands import jobs as jobs_command
 from codeconvoy.orchestrator.ui.cli.commands import retry as retry_command
+from codeconvoy.orchestrator.ui.cli.common import Output
 from codeconvoy.orchestrator.ui.cli.terminal.job_events import everyday_events
 from codeconvoy.orchestrator.ui.cli.terminal.screen import branch_screen
 from codeconvoy.orchestrator.ui.mcp.tool_results import ToolResults
@@ -473,7 +474,7 @@ def test_restoring_a_goal_does_not_wait_for_the_running_job(jobs, monkeypatch, c
     assert f"restores the goal. Watch it: convoy watch {running.job_id[:8]}" in capsys.readouterr().out
 
 
-def test_a_goal_that_was_applied_while_its_job_runs_is_not_called_ready(jobs, monkeypatch):
+def test_a_goal_that_was_applied_while_its_job_runs_is_not_called_ready(jobs, monkeypatch, capsys):
     human = structs.replace(jobs.spec().human, at_terminal=True)
     job_id = jobs.submit(jobs.spec("add a", "ask b", human=human))
 
@@ -490,6 +491,11 @@ def test_a_goal_that_was_applied_while_its_job_runs_is_not_called_ready(jobs, mo
     monkeypatch.setattr(JobControl, "visit", lambda _: nullcontext(FleetVisit(jobs.fleet, None)))
     monkeypatch.setattr(type(jobs.fleet), "is_standing", False)
     assert jobs.wait(AsyncClient(jobs.repo).status(job_id)).goals[0].reason == "landed, applied"
+    monkeypatch.chdir(jobs.repo)
+    monkeypatch.setattr(watching, "read_fleet", lambda read: jobs.wait(read(jobs.fleet)))
+    capsys.readouterr()
+    watching.show_job(job_id, Output.TEXT)
+    assert re.search(r"add a +applied", capsys.readouterr().out)
 
 
 def test_a_job_without_a_fleet_is_paused_everywhere(jobs, monkeypatch, capsys):

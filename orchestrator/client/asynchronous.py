@@ -27,7 +27,7 @@ from codeconvoy.orchestrator.views.lookup import POLL_SECONDS, find_job
 from codeconvoy.orchestrator.views.needs_person.person_requests import awaits_person
 from codeconvoy.orchestrator.views.results.inbox import read_with_results
 from codeconvoy.orchestrator.views.results.job_result import JobDiff
-from codeconvoy.orchestrator.views.results.job_step import read_ended_result, read_result, step_of
+from codeconvoy.orchestrator.views.results.job_step import read_ended_result, read_result_of_job, step_of
 from codeconvoy.schemas.errors import BadInput, Unavailable
 from codeconvoy.schemas.options.table import JobOptions
 from codeconvoy.schemas.parts.attachments import Attachable
@@ -219,7 +219,7 @@ class AsyncClient:
         if fleet.is_standing and not view.job.ended:
             with suppress(RedisError):  # a wait outlasts an outage
                 staffed = await with_absent_roles(fleet, view)
-        inbox = await (read_result if is_last else read_ended_result)(fleet, view.job, self._directory)
+        inbox = await (read_result_of_job if is_last else read_ended_result)(fleet, view.job, self._directory)
         step = step_of(staffed, inbox if view.job.ended else None, has_workers=has_workers)
         return report_of(view, fleet.now(), step, inbox)
 

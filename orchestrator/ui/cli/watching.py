@@ -59,7 +59,7 @@ from codeconvoy.orchestrator.views.results.job_result import read_job_diff
 from codeconvoy.orchestrator.views.results.job_step import (
     read_applied_goals,
     read_ended_result,
-    read_result,
+    read_result_of_job,
     step_of,
 )
 from codeconvoy.orchestrator.views.results.left_work import draft_commands
@@ -291,7 +291,7 @@ def show_job(wanted: str, output: Output) -> None:
         if output is Output.JSON:
             await print_watched_job(fleet, job)
         else:
-            await _print_summary(fleet, job, await read_result(fleet, job, Path.cwd()), None)
+            await _print_summary(fleet, job, await read_result_of_job(fleet, job, Path.cwd()), None)
 
     read_fleet(work)
 

@@ -19,10 +19,12 @@ logger = logging.getLogger(__name__)
 
 async def read_ended_result(fleet: Fleet, job: JobState, directory: Path | None = None) -> BranchInbox | None:
     """Return the result that a job is part of; None if the job is open, or there is no result."""
-    return await read_result(fleet, job, directory) if job.ended else None
+    return await read_result_of_job(fleet, job, directory) if job.ended else None
 
 
-async def read_result(fleet: Fleet, job: JobState, directory: Path | None = None) -> BranchInbox | None:
+async def read_result_of_job(
+    fleet: Fleet, job: JobState, directory: Path | None = None
+) -> BranchInbox | None:
     """Return the result that a job is part of; None if there is none, or it can't be read now.
 
     `directory` is the user's working directory. Without it, the commands that the result advises include a
@@ -40,7 +42,7 @@ async def read_result(fleet: Fleet, job: JobState, directory: Path | None = None
 
 async def read_applied_goals(fleet: Fleet, job: JobState | None, directory: Path | None = None) -> set[str]:
     """Return the ids of the applied goals of a job's result. A user can apply goals while their job runs."""
-    inbox = await read_result(fleet, job, directory) if job and job.tally.changes else None
+    inbox = await read_result_of_job(fleet, job, directory) if job and job.tally.changes else None
     return {goal.goal_id for goal in inbox.history if goal.status is GoalStatus.APPLIED} if inbox else set()
 
 

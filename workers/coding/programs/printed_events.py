@@ -18,6 +18,7 @@ from codeconvoy.schemas.text.excerpts import both_ends
 from codeconvoy.schemas.text.file_limits import parse_limited
 from codeconvoy.workers.agents.assessment import OUTCOME_FIELD
 from codeconvoy.workers.agents.last_message import NOTHING_TO_DO, LastMessage, heading_in, read_last_message
+from codeconvoy.workers.checks.runs.causes import shorten
 from codeconvoy.workers.llm.prompt_store import EntryKind
 from codeconvoy.workers.presets.event_paths import EventPaths
 
@@ -157,7 +158,7 @@ def _after_text(before: Progress, line: str) -> Progress:
     is_marked = NOTHING_TO_DO in text or "REASON:" in text
     return msgspec.structs.replace(
         before,
-        step=_shortened(text) or before.step,
+        step=shorten(text, MAX_STEP_CHARS) or before.step,
         summary=_limited(text) if is_marked else before.summary,
         answer=answer,
         output=both_ends(output, MAX_ANSWER_CHARS),
@@ -198,7 +199,7 @@ def _after_event(before: Progress, event: dict[str, Any], paths: EventPaths) -> 
     printed = () if piece else tuple(entry for entry in _printed(before, fields) if entry[1])
     return Progress(
         session=valid_session,
-        step=_shortened(_text(fields.get("step"))) or before.step,
+        step=shorten(_text(fields.get("step")), MAX_STEP_CHARS) or before.step,
         summary=summary,
         endings=endings,
         said=said,
@@ -271,11 +272,6 @@ def _search(path: str, event: dict[str, Any]) -> Any:
 @cache
 def _compiled(path: str) -> ParsedResult:
     return jmespath.compile(path)
-
-
-def _shortened(step: str) -> str:
-    """Mark a cut, since the last step of a program that has crashed is quoted as the reason."""
-    return step if len(step) <= MAX_STEP_CHARS else f"{step[: MAX_STEP_CHARS - 1]}…"
 
 
 def _text(value: object) -> str:

@@ -369,3 +369,8 @@ def test_the_last_edit_of_codex_is_read_from_its_session():
     session = "\n".join((stored("completed", d=added), last, stored("failed", e=added), "{")).encode()
     diff = last_stored_edit(session, presets()["codex"].events)
     assert diff == "a\n@@ -1 +1 @@\n-one\n+two\nb\n@@\n+new\nc\n@@\n-old"
+
+
+def test_a_long_step_is_cut_before_a_secret_since_half_of_one_would_not_be_redacted():
+    line = f"{'word ' * 36}ghp_{'a' * 36}"
+    assert progress_after(Progress(), line.encode(), None).step == f"{('word ' * 36).strip()}…"

@@ -88,6 +88,28 @@ def test_worktrees_and_clones_are_found_wherever_the_agent_can_write(
     asyncio.run(check())
 
 
+def test_the_search_for_clones_starts_no_program_and_follows_no_link(world, tmp_path, monkeypatch):
+    (tmp_path / "private/.git").mkdir(parents=True)
+    script = f"echo 2 > a; ln -s {tmp_path} ~/link; mkdir -p ~/{'deep/' * 300}.git"
+
+    async def check():
+        async with running_agent(world, script) as (checkout, git, _):
+            monkeypatch.setattr(git.sandbox, "start_beside", Mock(side_effect=AssertionError))
+            assert await find_side_work(checkout, ()) == ()
+
+    asyncio.run(check())
+
+
+def test_a_repository_whose_name_is_not_utf_8_hides_no_clone(world):
+    script = "git init -q ~/$(printf '\\377'); git clone -q . ~/x; touch ~/x/new"
+
+    async def check():
+        async with running_agent(world, script) as (checkout, _, _):
+            assert [file.path for file in await find_side_work(checkout, ())] == ["new"]
+
+    asyncio.run(check())
+
+
 def test_the_agent_s_settings_start_no_program_and_change_no_result(world):
     settings = {
         **dict.fromkeys(("core.fsmonitor", "core.pager", "diff.external", "gpg.program"), "touch /tmp/ran #"),

@@ -41,12 +41,12 @@ printf '%s\0' "$head" "$stashes" "$branches"
 """
 """Prints the fields of a `CommitGraph`. Its folder and further revisions are read from stdin."""
 _LIST_COPIES = r"""
-known="$(cat) $(git rev-list -100 HEAD --branches -- || :)"
+read -r first
+known="$first $(git rev-list -100 HEAD --branches -- || :)"
 top=$(pwd -P)
 {
   git worktree list --porcelain | sed -n 's/^worktree //p'
-  find "$top" "$HOME" "$TMPDIR" -xdev \( -name node_modules -o -name .venv -o -name .git \) -prune \
-    -name .git | sed 's,/.git$,,'
+  cat
 } | sort -u | while IFS= read -r folder; do
   [ "$folder" != "$top" ] && [ -e "$folder/.git" ] || continue
   # The listing skips each worktree in the checkout, so that counts even if git can't read it.
@@ -55,7 +55,8 @@ top=$(pwd -P)
   if [ -f "$folder/.git" ]; then echo "worktree $folder"; else echo "clone $folder"; fi
 done
 """
-"""Prints the repositories that have the commit from stdin, or a recent one of the checkout."""
+"""Reads a commit and then folders from stdin, one on each line. Prints those folders and those worktrees
+that have this commit, or a recent one of the checkout."""
 _ID = re.compile("[0-9a-f]{40}")
 _BRANCH = re.compile(f"({_ID.pattern}) (.+)")
 _COMMIT = re.compile(rb"\n?commit ([0-9a-f]{40})((?: [0-9a-f]{40})*)\n(.*)", re.DOTALL)
@@ -199,10 +200,14 @@ class OwnCommits:
         """
         with Directory(self._path) as directory:
             has_worktrees = directory.blocking_path(_WORKTREES) == _WORKTREES
-        may_have_clone = (is_thorough or self.has_copies) and self._git and self._repositories.is_on_disk
-        if not (has_worktrees or may_have_clone):
-            return {}
-        output = await self.run_git(_LIST_COPIES, self._history.store.first, _MAX_GRAPH_BYTES, deadline)
+        folders: Sequence[str] = ()
+        may_have_clone = (is_thorough or self.has_copies) and self._repositories.is_on_disk
+        if self._git and (has_worktrees or may_have_clone):
+            folders = await self._git.list_other_repositories()
+        output = b""
+        if has_worktrees or folders:
+            stdin = "".join(f"{line}\n" for line in (self._history.store.first, *folders))
+            output = await self.run_git(_LIST_COPIES, stdin, _MAX_GRAPH_BYTES, deadline)
         self.has_copies = bool(output)
         names = filter(None, output.decode(errors="replace").split("\n"))
         return {name.partition(" ")[2]: name for name in names}

@@ -1,13 +1,16 @@
 """Runs git on a checkout's `.git`. Its program controls that, so git runs in the program's sandbox."""
 
 import asyncio
-from collections.abc import Sequence
+import os
+from collections.abc import Iterator, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Protocol
 
 from codeconvoy.schemas.errors import Unavailable
 from codeconvoy.schemas.text.excerpts import MAX_QUOTE_CHARS
+from codeconvoy.schemas.text.paths import MAX_PATH_BYTES
 from codeconvoy.workers.sandbox.sandbox import Sandbox
 
 GIT_VARIABLES = {
@@ -23,6 +26,8 @@ GIT_VARIABLES = {
     "GIT_CONFIG_KEY_1": "core.hooksPath",
     "GIT_CONFIG_VALUE_1": "/dev/null",
 }
+_NOT_SEARCHED = frozenset({".git", ".venv", "node_modules"})
+"""A repository in these folders is an installed package or a submodule, and holds no work of the program."""
 
 
 class UnreadableCheckout(Exception):
@@ -42,6 +47,13 @@ class GitRunner(Protocol):
         """
         ...
 
+    async def list_other_repositories(self) -> Sequence[str]:
+        """Return each folder with a `.git` that the program can write, except the checkout itself.
+
+        The paths are those that a script sees.
+        """
+        ...
+
 
 @dataclass(frozen=True, slots=True)
 class SandboxedGit:
@@ -57,7 +69,7 @@ class SandboxedGit:
         except Unavailable as error:  # the program may have used up the sandbox's processes
             raise UnreadableCheckout(f"git can't be started: {error.reason}") from error
         try:
-            await session.write(stdin.encode())
+            await session.write(os.fsencode(stdin))
             session.close_stdin()
             output = bytearray()
             async with aclosing(session.chunks()) as chunks:
@@ -72,3 +84,26 @@ class SandboxedGit:
         finally:
             await asyncio.shield(session.kill())
             session.close()
+
+    async def list_other_repositories(self) -> Sequence[str]:
+        # This search follows each turn and seldom finds anything, so it starts no sandboxed program.
+        def search() -> list[str]:
+            return [
+                folder
+                for place, inside in self.sandbox.writable_places.items()
+                for folder in find_repositories(self.sandbox.root / place, inside)
+                if folder != self.sandbox.checkout_inside
+            ]
+
+        return await self.sandbox.in_thread(search)
+
+
+def find_repositories(top: Path, shown_as: str) -> Iterator[str]:
+    """Yield each folder in `top` that has a `.git`, with `shown_as` for `top`. No symlink is followed."""
+    for folder, below, files, _ in os.fwalk(top):
+        path = shown_as + folder.removeprefix(str(top))
+        if ".git" in below or ".git" in files:
+            yield path
+        # The walk holds a descriptor for each level, so its depth needs a limit.
+        is_too_deep = len(path) > MAX_PATH_BYTES
+        below[:] = [] if is_too_deep else set(below) - _NOT_SEARCHED

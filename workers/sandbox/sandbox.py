@@ -18,6 +18,7 @@ import shlex
 import shutil
 import socket
 import sys
+import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -54,6 +55,7 @@ _OVERHEAD = 4
 """The number of the sandbox's own processes, which don't count against the limit."""
 APPARMOR_RESTRICTION = Path("/proc/sys/kernel/apparmor_restrict_unprivileged_userns")
 _START_LAUNCHER = f"{IMPORT_LAUNCHER}main; main.main(sys.argv)"
+_PROBING = threading.Lock()
 
 
 @functools.cache
@@ -73,6 +75,12 @@ def bubblewrap() -> str:
     if reason := asyncio.run(_probe(program)):
         raise NotStarted("Sandbox", f"bubblewrap can't be used here: {reason}", _apparmor_remedy() or _REMEDY)
     return program
+
+
+def _bubblewrap_in_turn() -> str:
+    """Call `bubblewrap` from one thread at a time. Otherwise agents that start together would each probe."""
+    with _PROBING:
+        return bubblewrap()
 
 
 def _apparmor_remedy() -> str:
@@ -224,24 +232,26 @@ class Sandbox:
         """Return a program's output as if the checkout had its usual path, so that runs can be compared."""
         return output.replace(self.checkout_path.encode(), CHECKOUT_PATH.encode())
 
+    @property
+    def writable_places(self) -> Mapping[str, str]:
+        """Maps the checkout, the home and /tmp from their names below `root` to their paths inside."""
+        return {
+            places.CHECKOUT: self.checkout_inside,
+            places.HOME: self.home_inside,
+            places.TEMPORARY: inside(places.TEMPORARY, self._stage),
+        }
+
     def locate(self, path: str, directory: str = "") -> str | None:
         """Translate a path that a program in the sandbox names, such as `~/out.png`, to one below `root`.
 
         Return None if it is outside the checkout, the home and the temporary directory. A relative path
         starts from the checkout's folder `directory`. Open the result only with `Directory`.
         """
-        checkout = self.checkout_inside
-        home = self.home_inside
-        temporary = inside(places.TEMPORARY, self._stage)
         start, _, rest = path.partition("/")
         if start in ("~", "$HOME"):
-            path = f"{home}/{rest}"
-        named = Path(os.path.normpath(Path(checkout, directory, path)))
-        for place, folder in (
-            (places.CHECKOUT, checkout),
-            (places.HOME, home),
-            (places.TEMPORARY, temporary),
-        ):
+            path = f"{self.home_inside}/{rest}"
+        named = Path(os.path.normpath(Path(self.checkout_inside, directory, path)))
+        for place, folder in self.writable_places.items():
             if named.is_relative_to(folder):
                 return f"{place}/{named.relative_to(folder)}"
         return None
@@ -523,7 +533,7 @@ async def open_sandbox(limits: Limits, policy: SandboxPolicy = STRICT) -> Sandbo
         Unavailable: it can't be made here.
     """
     try:
-        program: str | None = await asyncio.to_thread(bubblewrap)
+        program: str | None = await asyncio.to_thread(_bubblewrap_in_turn)
     except Unavailable as error:
         if not policy.unsandboxed:
             raise NoSandbox(error.reason, error.remedy) from error

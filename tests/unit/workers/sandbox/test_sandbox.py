@@ -11,6 +11,7 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import psutil
 import pytest
@@ -333,6 +334,19 @@ def test_a_bubblewrap_that_may_not_run_is_not_used(monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(shutil, "which", lambda name: None)
     with pytest.raises(Unavailable, match="not installed"):
         sandbox.bubblewrap.__wrapped__()
+
+
+def test_sandboxes_that_open_together_share_one_probe(monkeypatch: pytest.MonkeyPatch) -> None:
+    probe = AsyncMock(wraps=sandbox._probe)
+    monkeypatch.setattr(sandbox, "_probe", probe)
+    sandbox.bubblewrap.cache_clear()
+
+    async def open_three() -> None:
+        for opened in await asyncio.gather(*(sandbox.open_sandbox(Limits()) for _ in range(3))):
+            await opened.close()
+
+    asyncio.run(open_three())
+    assert probe.await_count == 1
 
 
 def test_namespaces_that_are_forbidden_are_named(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -133,7 +133,7 @@ def _checked(value: Any, field: str) -> Any:
 
 def did_you_mean(name: str, known: Iterable[str]) -> str:
     names = sorted(known)
-    close = difflib.get_close_matches(name, names, 1) or [
+    close = difflib.get_close_matches(name, names, 1, cutoff=0.7) or [
         candidate for candidate in names if name and candidate.startswith(name)
     ]
     if close:

@@ -126,7 +126,10 @@ def find_connection(settings: Settings) -> Connection:
     # Checked twice, since the fleet may start or end in between.
     if not settings.kafka and was_announced and is_locked(settings.data / _ANNOUNCED_LOCK):
         raise BadInput(str(settings.data / FLEET_FILE), "it was removed or replaced", _RESTART)
-    remedy = "go to the directory where you started your jobs, or run `convoy up` for a fleet in this one"
+    remedy = (
+        "or go to the directory where you started your jobs. "
+        "If you have no job yet, start one with `convoy run`, or a fleet with `convoy up`"
+    )
     if elsewhere := container_remedy():
         remedy = f"or use a local fleet. {elsewhere}"
     was_tried = (settings.data / ON_DEMAND_LOCK).exists()

@@ -136,6 +136,9 @@ def test_ctrl_c_publishes_and_the_printed_command_continues(newcomer, mirror):
     running.signal(signal.SIGINT)
     stopped = running.end()
     assert (stopped.returncode, user.published(), user.has_fleet()) == (130, {"one.txt"}, False)
+    events = re.findall(r"^\d\d:\d\d:\d\d (.+)", stopped.stdout, re.MULTILINE)
+    assert events
+    assert events.count(events[0]) == 1, "the summary's watch has printed the events again"
 
     user.run(*stopped.stderr.rpartition("convoy ")[2].split())
     assert user.published() == {"one.txt", "two.txt"}

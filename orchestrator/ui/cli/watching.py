@@ -137,6 +137,7 @@ async def show_to_end(
     is_verbose: bool = False,
     has_own_summary: bool = False,
     shows_branch: bool = False,
+    shows_events: bool = True,
 ) -> JobState:
     """Watch a job until it has ended, print its summary, and return the job.
 
@@ -148,6 +149,7 @@ async def show_to_end(
         has_own_summary: the caller reports a success itself, so only a failure gets a summary.
         shows_branch: the live view shows all jobs of the branch, and may stay open after this job's end.
             The user can retry, drop and add goals there, so the returned job has the status of all that work.
+        shows_events: False if an interrupted watch has printed the job's events, so only its summary is left.
 
     Raises:
         typer.Exit: the user has detached, and the job goes on.
@@ -167,7 +169,7 @@ async def show_to_end(
                 return
             if live is not None:
                 live.show(view)
-            if before is None or _has_changed(before, view):
+            if shows_events and (before is None or _has_changed(before, view)):
                 lines = _event_lines(
                     before,
                     view,

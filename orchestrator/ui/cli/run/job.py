@@ -80,7 +80,8 @@ def run_spec(
             has_own_summary=has_own_summary,
         )
         watch = partial(show, shows_branch=offers_review)
-        ended = await attend(fleet, show_link(begin(fleet)), watch, FATES[job.fleet_kind], show)
+        show_end = partial(show, shows_events=False)
+        ended = await attend(fleet, show_link(begin(fleet)), watch, FATES[job.fleet_kind], show_end)
         return ended, await show_ci(fleet, ended, output, is_verbose=is_verbose) if waits_for_ci else None
 
     with (

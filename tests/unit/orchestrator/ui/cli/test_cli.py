@@ -133,6 +133,7 @@ def test_without_a_broker_it_says_what_to_set(command: str, tmp_path: Path) -> N
     assert done.returncode == 3
     assert done.stderr.startswith("Error: Kafka: no broker is set\nRemedy: Set CONVOY_KAFKA=")
     assert "go to the directory where you started your jobs" in done.stderr
+    assert "If you have no job yet, start one with `convoy run`" in done.stderr
 
 
 def test_a_redis_that_is_away_is_said(tmp_path: Path) -> None:

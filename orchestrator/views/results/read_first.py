@@ -158,7 +158,8 @@ def list_goal_points(goal: GoalView) -> Iterator[Point]:
         causes = [last_cause(state.why) for state in states if state.status is TaskStatus.FAILED]
         causes += (task.job.units[task.state.unit].reason for task in goal.authors)  # such as a reviewer's
         reasons = (cause for cause in causes if cause and goal.status is GoalStatus.FAILED)
-        yield Point(PointKind(goal.status), next(reasons, goal.phrase), goal, public_text=goal.reason)
+        phrase = goal.phrase.removeprefix(f"{goal.status}: ")  # the point's kind has the status
+        yield Point(PointKind(goal.status), next(reasons, phrase), goal, public_text=goal.reason)
     if goal.is_incomplete:
         yield Point(PointKind.INCOMPLETE, f"its agent calls the goal {INCOMPLETE}", goal)
     if goal.is_partly_undone:

@@ -44,7 +44,7 @@ from codeconvoy.workers.snapshots.snapshots import SnapshotTree, read_base
 _MEGABYTE = 1024**2
 _EXCERPT_CHARS = 1000
 _FIRST_RUN = "this worker has no result of it for these tools"
-_FRESH_RUN = "this check starts from scratch, to show that a fresh clone passes too"
+_FRESH_RUN = "a check from scratch installs again, as a fresh clone would"
 _CONTROL_RUN = "a run without earlier downloads shows whether the package index is down"
 _OTHER_EDITS = "its earlier result was made on other changes"
 

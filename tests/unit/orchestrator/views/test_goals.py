@@ -3,6 +3,7 @@
 from codeconvoy.orchestrator.views.jobs.goals import GoalStatus
 from codeconvoy.orchestrator.views.jobs.job_view import JobView
 from codeconvoy.orchestrator.views.results.inbox import goals_now
+from codeconvoy.orchestrator.views.results.read_first import list_goal_points
 from codeconvoy.orchestrator.views.tasks.agent_phrases import describe_answer, describe_step, without_mark
 from codeconvoy.orchestrator.views.tasks.timeline import Timeline
 from codeconvoy.orchestrator.views.titles import goal_title, job_title, subject_of, task_title
@@ -92,6 +93,16 @@ def test_a_file_whose_change_was_taken_back_has_not_landed():
     rejected, failed, stopped = standings(world)
     assert (rejected[0], stopped[0]) == (GoalStatus.FAILED, GoalStatus.STOPPED)
     assert failed == (GoalStatus.FAILED, "failed: openai: HTTP 401: wrong key")
+
+
+def test_the_point_of_a_stopped_goal_does_not_repeat_its_kind():
+    world = JobWorld(spec(pipeline=NO_TESTS))
+    world.imports("a.py")
+    world.cancel()
+    world.answer_voids()
+    (goal,) = goals_now(JobView(world.state))
+    assert goal.phrase == f"stopped: {goal.detail}"
+    assert [(point.kind, point.text) for point in list_goal_points(goal)] == [("stopped", goal.detail)]
 
 
 def test_a_code_survives_further_rounds_and_an_escalation():

@@ -46,6 +46,24 @@ def trace_edits(
     return lambda tree: any(lacks_edit(tree, path) for path in paths)
 
 
+def has_lines_already(
+    tree: pygit2.Tree, before: pygit2.Tree, after: pygit2.Tree, paths: Collection[str]
+) -> bool:
+    """Return whether `tree` has each line that the edits from `before` to `after` add, and none they remove.
+
+    The answer is False if the lines can't show an edit, as for a new file or a line that has only moved.
+    """
+
+    def has_lines(path: str) -> bool:
+        match [one[path] if path in one else None for one in (before, after, tree)]:
+            case [pygit2.Blob(data=old_text), pygit2.Blob(data=new_text), pygit2.Blob(data=held_text)]:
+                old, new, held = (set(text.split(b"\n")) for text in (old_text, new_text, held_text))
+                return old != new and new - old <= held and held.isdisjoint(old - new)
+        return False
+
+    return all(map(has_lines, paths))
+
+
 def _pieces(blob: pygit2.Blob, is_union: bool) -> set[bytes]:
     lines = [b"", *blob.data.split(b"\n")]  # the first line needs a neighbour, too
     return set(lines if is_union else map(b"\n".join, pairwise(lines)))

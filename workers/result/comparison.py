@@ -13,7 +13,7 @@ import pygit2
 
 from codeconvoy.schemas.parts.applied import NOTHING_APPLIED, AppliedChanges
 from codeconvoy.workers.git import trailers
-from codeconvoy.workers.git.edit_traces import trace_edits
+from codeconvoy.workers.git.edit_traces import has_lines_already, trace_edits
 from codeconvoy.workers.git.incoming import contains, walk
 from codeconvoy.workers.git.merged import conflicts_of, is_merged, merge_on
 from codeconvoy.workers.git.picks import merge_change, scratch_commit, with_files_of
@@ -358,7 +358,8 @@ class _Branch:
         related = [(other, edited) for other, edited in related if other.id not in earlier]
         if not related or paths.difference(*(edited for _, edited in related)):
             return False
-        lacks_edits = trace_edits(self._repo, commit.parents[0].tree, commit.tree, paths)
+        before = commit.parents[0].tree
+        lacks_edits = trace_edits(self._repo, before, commit.tree, paths)
 
         def holds(holder: pygit2.Commit) -> bool:
             tree = holder.tree
@@ -368,6 +369,10 @@ class _Branch:
         others = [other for other, _ in related]
         if trailers.named_changes(others) and not holds(self._repo[self._head].peel(pygit2.Commit)):
             others = [other for other in others if not trailers.named_changes([other])]
+        # Suppose that a goal adds a line, and is dropped after the goal below it was applied alone. That
+        # goal's commit looks like a copy of the drop, but the branch never had the dropped line.
+        if all(has_lines_already(other.parents[0].tree, before, commit.tree, paths) for other in others):
+            return False
         # The oldest come first, since all commits after a copy hold its edits, too.
         return any(holds(other) and not holds(other.parents[0]) for other in reversed(others))
 

@@ -207,6 +207,18 @@ def test_the_diff_lacks_a_goal_that_was_applied_from_between_its_neighbours(jobs
     assert not any("work of others" in note for note in diff.notes)
 
 
+def test_the_diff_lacks_a_dropped_goal_whose_later_neighbour_was_applied_alone(jobs):
+    csv, json, *_ = run_in_order(jobs, "note csv", "note json", "note math", "sign time")
+    commit(jobs.repo, {"names": b"names: ann\n"})
+    jobs.update(status(jobs).job_to_update)
+    jobs.apply(json)
+    jobs.undo(csv)
+    diff = jobs.wait(read_diff(jobs.fleet, None, jobs.repo))
+    assert [line for line in edited_lines(diff.patch.decode()) if "Use" in line] == ["+- Use math"]
+    jobs.apply(squash=True)
+    assert edited_lines(diff.patch.decode()) == edited_lines(git(jobs.repo, "diff", "HEAD~"))
+
+
 @pytest.mark.parametrize(("verb", "is_mixed"), [("note", False), ("sign", True)])
 def test_a_goals_diff_has_a_neighbours_work_only_if_they_share_a_line(jobs, verb, is_mixed):
     csv, _ = run_in_order(jobs, f"{verb} csv", f"{verb} json")

@@ -118,6 +118,21 @@ def test_an_undo_is_pending_although_the_branch_has_edited_its_file(repo, was_sq
     assert "t4" in tasks_of(compare(repo).pending)
 
 
+@pytest.mark.parametrize("dropped", ["d\ndropped", "edited"])
+@pytest.mark.parametrize("has_own_undo", [False, True])
+def test_an_undo_is_applied_only_if_the_branch_has_had_its_goal(repo, dropped, has_own_undo):
+    git(repo, "switch", "result")
+    land(repo, 4, {"shared.txt": lines(a="1", i="3", d=dropped)})
+    land(repo, 5, {"shared.txt": lines(a="1", i="3", d=dropped, e="neighbour\ne")})
+    land(repo, 6, {"shared.txt": lines(a="1", i="3", e="neighbour\ne")})
+    land(repo, 7, {"later.txt": b"7\n"})
+    git(repo, "switch", "main")
+    if has_own_undo:
+        commit(repo, {"shared.txt": lines(d=dropped, e="neighbour\ne")}, "Take both goals")
+    commit(repo, {"shared.txt": lines(e="neighbour\ne")}, "Keep only the neighbour")
+    assert ("t6" in tasks_of(compare(repo).pending)) is not has_own_undo
+
+
 @pytest.mark.extended
 @pytest.mark.parametrize("is_in_squash", [False, True])
 def test_a_follow_up_that_restores_lines_is_applied_only_if_the_squash_has_it(repo, is_in_squash):

@@ -6,7 +6,13 @@ from itertools import groupby, takewhile
 from typing import NamedTuple
 
 from codeconvoy.workers.merge.edits.moves import Files, MovedBlock, find_moved_blocks
-from codeconvoy.workers.merge.lines.kinds import Lines, is_blank, split_lines, widen_to_definitions
+from codeconvoy.workers.merge.lines.kinds import (
+    Lines,
+    indentation,
+    is_blank,
+    split_lines,
+    widen_to_definitions,
+)
 from codeconvoy.workers.merge.lines.line_diff import diff_lines
 from codeconvoy.workers.merge.lines.markers import has_conflict
 from codeconvoy.workers.merge.moved_code.cuts import Alignment, find_cuts, find_new_definitions
@@ -108,13 +114,17 @@ def _plan_transfers(base: Files, mover: Files, editor: Files, flaws: dict[str, s
     for source, group in groupby(moved, key=lambda block: block.source):
         old = base[source]
         new = editor[source]
+        own_rivals = [rival for rival in rivals if rival.source == source]
         # If both sides have moved a block to other files, neither place is the right one.
-        taken = {at for rival in rivals if rival.source == source != rival.target for at in rival.old}
+        taken = {at for rival in own_rivals if rival.target != source for at in rival.old}
+        # If both have put a block into a `try`, it must not be indented twice.
+        wrapped = {at for rival in own_rivals if _is_wrapped(rival, old, new) for at in rival.old}
         blocks = {
             block.old: block
             for block in group
             if (block.target in base) == (block.target in editor)
             and not all(at in taken or is_blank(old, at) for at in block.old)
+            and (block.target != source or wrapped.isdisjoint(block.old))
         }
         hunks = diff_lines(old, new)
         near = {at for hunk in hunks for at in range(hunk.old.start - _NEARBY, hunk.old.stop + _NEARBY)}
@@ -140,6 +150,13 @@ def _plan_transfers(base: Files, mover: Files, editor: Files, flaws: dict[str, s
             )
 
 
+def _is_wrapped(block: MovedBlock, old: Lines, new: Lines) -> bool:
+    """Return whether a block has stayed in its file, with another indentation."""
+    if block.target != block.source:
+        return False
+    return indentation(old[block.old.start]) != indentation(new[block.new.start])
+
+
 def _take(lines: Lines, span: range) -> Lines:
     return lines[span.start : span.stop]
 
@@ -151,9 +168,11 @@ def _add_definitions(
     wide = {each.cut: widen_to_definitions(mover[each.block.target], each.block.new) for each in transfers}
     owners = Counter((each.block.target, at) for each in transfers for at in wide[each.cut])
     alone = {
-        each.cut
-        for each in transfers
-        if each.cut and all(owners[each.block.target, at] == 1 for at in wide[each.cut])
+        cut
+        for block, cut, *_ in transfers
+        if cut and all(owners[block.target, at] == 1 for at in wide[cut])
+        # Otherwise the rest of the definition is still in the file, and would be pasted a second time.
+        if block.target != block.source or block.new == wide[cut]
     }
     hosts = {span: next(filter(alone.__contains__, cuts), None) for span, cuts in definitions}
     for transfer in transfers:

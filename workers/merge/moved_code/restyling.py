@@ -1,10 +1,8 @@
 """Repeats what a mover has done to fit a block into its new place: indentation, line endings and `export`."""
 
 import re
-from collections import Counter
 from collections.abc import Mapping
 
-from codeconvoy.workers.merge.edits.blocks import find_anchors, index_lines
 from codeconvoy.workers.merge.lines.kinds import Lines, indentation
 from codeconvoy.workers.merge.lines.line_diff import diff_lines
 
@@ -16,11 +14,12 @@ def restyle(old: Lines, edited: Lines, moved: Lines) -> tuple[Lines, Lines] | No
     """Give a block the indentation, line endings and `export` or `pub` that it got when one side moved it.
 
     `old` is the block in the base, `edited` is the other side's version, and `moved` is the block at its new
-    place. Return `old` and `edited` in the style of `moved`. Return None if a new line of `edited` has less
-    indentation than the move has removed.
+    place. Return `old` and `edited` in the style of `moved`. Return None if the move changes the indentation,
+    and a line begins to the left of the block's first one, as the next function does.
     """
-    removed, added = _find_shift(old, moved)
-    if not all(line.startswith(removed) or line.isspace() for line in set(edited) - set(old)):
+    removed, added = _find_shift(old[0], moved[0])
+    is_inside = all(line.startswith(indentation(old[0])) or line.isspace() for line in (*old, *edited))
+    if (removed or added) and not is_inside:
         return None
     public = _find_public(old)
     exported = {start: new for start, new in _find_public(moved).items() if start not in public}
@@ -62,12 +61,12 @@ def _find_public(lines: Lines) -> dict[bytes, bytes]:
     return {start[1] + start[3]: start[0] for start in starts if start and start[2] and start[3]}
 
 
-def _find_shift(old: Lines, moved: Lines) -> tuple[bytes, bytes]:
-    """Return the indentation that most lines have lost, and the one that they have got instead."""
-    shifts = Counter({(b"", b""): 0})
-    for one, other in find_anchors(*(index_lines(lines, range(len(lines))) for lines in (old, moved))):
-        before = indentation(old[one])
-        after = indentation(moved[other])
-        kept = min(before, after, key=len)
-        shifts[before.removesuffix(kept), after.removesuffix(kept)] += 1
-    return shifts.most_common(1)[0][0]
+def _find_shift(old: bytes, moved: bytes) -> tuple[bytes, bytes]:
+    """Return the indentation that a block's first line has lost, and the one that it has got instead.
+
+    The later lines would mislead: if a function's body is put into an `else`, the function stays as deep.
+    """
+    before = indentation(old)
+    after = indentation(moved)
+    kept = min(before, after, key=len)
+    return before.removesuffix(kept), after.removesuffix(kept)

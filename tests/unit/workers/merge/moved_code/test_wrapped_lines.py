@@ -7,7 +7,7 @@ import pytest
 from codeconvoy.workers.merge.lines.text_merge import mark_text
 from codeconvoy.workers.merge.moved_code.following import rewrite_sides
 from codeconvoy.workers.merge.sides import Sides
-from tests.support.samples.moved_code import MAIN, merge_projects, module
+from tests.support.samples.moved_code import CART, MAIN, merge_projects, module
 
 HEAD = "def show(source, separator):\n"
 READ = (
@@ -86,3 +86,18 @@ def test_a_function_between_two_wrapped_places_is_not_nested(step):
     editor = module(first + PRINT, HELPER, HEAD + READ)
     lines = show_to_agent(module(first + PRINT, HEAD + READ), [mover, editor][::step])
     assert f"\n{HELPER}" in "".join(lines)
+
+
+@in_both_orders
+@pytest.mark.parametrize("target", ["show.py", "tables.py"])
+def test_a_new_helper_still_goes_along_with_a_whole_function(target, step):
+    def move(*definitions):
+        if target == "show.py":
+            return {target: module(*definitions, MAIN, CART)}
+        return {"show.py": module(MAIN, CART), target: module(*definitions).replace(HEAD, f"@timed\n{HEAD}")}
+
+    old = HEAD + READ + PRINT
+    new = HEAD + READ + SELECT + PRINT
+    sides = [move(old), {"show.py": module(MAIN, CART, HELPER, new)}]
+    files, _ = merge_projects({"show.py": module(MAIN, CART, old)}, *sides[::step])
+    assert files == move(HELPER, new)

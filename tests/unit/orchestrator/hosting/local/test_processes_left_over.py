@@ -76,7 +76,8 @@ def owner(log: Path, then: str, *argv: str, ready: str = "") -> subprocess.Popen
 
 def runs(process: psutil.Process) -> bool:
     try:
-        return bool(process.is_running() and process.status() != psutil.STATUS_ZOMBIE)
+        # A zombie is "dead" for a moment, while its new parent waits for it.
+        return process.is_running() and process.status() not in (psutil.STATUS_ZOMBIE, psutil.STATUS_DEAD)
     except psutil.NoSuchProcess:
         return False
 

@@ -78,6 +78,10 @@ PASTE = """(field, [name, bytes]) => {
 
 COPY = """(_, [type, bytes]) =>
   navigator.clipboard.write([new ClipboardItem({ [type]: new Blob([new Uint8Array(bytes)], { type }) })])"""
+MARK_LEAVING = """() => {
+  navigation.onnavigate = ({ destination }) =>
+    document.documentElement.toggleAttribute("data-leaving", !destination.sameDocument);
+}"""
 SPLIT_WORDS = """cells => cells.filter(cell => {
   const range = new Range();
   range.selectNodeContents(cell);
@@ -174,10 +178,13 @@ def task(goal, *steps, role="script", **fields):
 
 
 def click(scope, name):
-    """Click a button, and return the request that it has sent once the board has answered."""
+    """Click a button, and return the request that it has sent once the page has acted on the answer."""
     page = getattr(scope, "page", scope)
+    page.evaluate(MARK_LEAVING)
     with page.expect_response(lambda response: response.request.method == "POST") as answered:
         scope.get_by_role("button", name=name, exact=True).click()
+    # The answer may lead to another page. A `goto` that races with that can hang, also in the next test.
+    expect(page.locator("form[aria-busy], html[data-leaving]")).to_have_count(0)
     return answered.value.request
 
 

@@ -78,10 +78,9 @@ PASTE = """(field, [name, bytes]) => {
 
 COPY = """(_, [type, bytes]) =>
   navigator.clipboard.write([new ClipboardItem({ [type]: new Blob([new Uint8Array(bytes)], { type }) })])"""
-MARK_LEAVING = """() => {
-  navigation.onnavigate = ({ destination }) =>
-    document.documentElement.toggleAttribute("data-leaving", !destination.sameDocument);
-}"""
+MARK_LEAVING = """() => navigation.addEventListener("navigate", ({ destination }) => {
+  if (!destination.sameDocument) document.documentElement.dataset.leaving = "";
+})"""
 SPLIT_WORDS = """cells => cells.filter(cell => {
   const range = new Range();
   range.selectNodeContents(cell);

@@ -47,7 +47,11 @@ class People:
                 yield done
         for project in self.projects.values():
             project.ci.work()
-            opened = {self.issue_of(project, pull) for pull in project.pulls("open")} - self._proposed
+            open_pulls = {self.issue_of(project, pull): pull for pull in project.pulls("open")}
+            # Only those of an earlier look: Gitea may still be about to start the CI of a new one.
+            for issue in open_pulls.keys() & self._proposed:
+                project.start_missing_ci(open_pulls[issue])
+            opened = open_pulls.keys() - self._proposed
             self._proposed |= opened
             yield from sorted(f"pull request: {issue.title}" for issue in opened)
             pulls = project.list_awaiting_review()

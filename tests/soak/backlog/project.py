@@ -58,6 +58,16 @@ class Project:
     def count_open_issues(self) -> int:
         return int(self._maintainer("GET", self.api)["open_issues_count"])
 
+    def start_missing_ci(self, pull: Json) -> None:
+        """Start CI for a pull request that has had none.
+
+        Gitea starts no CI if the client dies while it opens the pull request. The fleet then says "CI is
+        missing", and leaves that to a person.
+        """
+        number = pull["number"]
+        if not self.ci.runs[f"refs/pull/{number}/head"]:
+            self._maintainer("PATCH", f"{self.api}/issues/{number}", assignees=[self._maintainer.login])
+
     def list_awaiting_review(self) -> list[Json]:
         """Return the pull requests that are no drafts, and are new or ask for another review.
 

@@ -17,6 +17,7 @@ WORKFLOW = b"""
 name: CI
 on:
   pull_request:
+    types: [opened, synchronize, reopened, assigned]
   push:
     branches: [main]
 jobs:
@@ -25,7 +26,7 @@ jobs:
     steps:
       - run: python3 check.py
 """
-"""The only workflow that the runner knows."""
+"""The only workflow that the runner knows. A person can start it by assigning the pull request."""
 CHECK_NAME = "CI / test (pull_request)"
 CLEAN_UP = "Cleaning up after the job"
 

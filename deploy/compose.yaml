@@ -6,7 +6,7 @@
 name: codeconvoy
 
 x-process: &process
-  image: codeconvoy:0.11.0-dev1
+  image: codeconvoy:0.11.0
   # The service `image` builds it.
   pull_policy: never
   user: "${CONVOY_UID:-1000}:${CONVOY_GID:-1000}"
@@ -68,7 +68,7 @@ x-remote: &remote
 x-sandbox: &sandbox
   <<: *reader
   # Agents and checks need the same tools: CONVOY_SANDBOX_IMAGE names an image with your project's.
-  image: ${CONVOY_SANDBOX_IMAGE:-codeconvoy:0.11.0-dev1}
+  image: ${CONVOY_SANDBOX_IMAGE:-codeconvoy:0.11.0}
   pull_policy: missing
   env_file: [variables/fleet.list, variables/sandbox.list]
   # A sandbox needs namespaces and a /proc of its own, which Docker forbids by default.
@@ -76,7 +76,7 @@ x-sandbox: &sandbox
 
 x-agent: &agent
   <<: *sandbox
-  image: ${CONVOY_SANDBOX_IMAGE:-codeconvoy-agents:0.11.0-dev1}
+  image: ${CONVOY_SANDBOX_IMAGE:-codeconvoy-agents:0.11.0}
   depends_on:
     <<: *needed
     agents-image:
@@ -85,7 +85,7 @@ x-agent: &agent
 services:
   # These two only build. If several services build the same tag at once, all but one can fail.
   image:
-    image: codeconvoy:0.11.0-dev1
+    image: codeconvoy:0.11.0
     build:
       context: ..
       dockerfile: deploy/Dockerfile
@@ -94,7 +94,7 @@ services:
 
   agents-image:
     profiles: [agents, claude-code, codex]
-    image: codeconvoy-agents:0.11.0-dev1
+    image: codeconvoy-agents:0.11.0
     build:
       context: ..
       dockerfile: deploy/Dockerfile
